@@ -7,6 +7,7 @@ import { connect, text } from "../../src/client/index.ts";
 import { createNode, type TailraceNode } from "../../src/node.ts";
 import { Forward } from "../../src/peer/forward.ts";
 import { Replica } from "../../src/replica/replica.ts";
+import { PeerProbes } from "../../src/routing/peer-probes.ts";
 import { ServerState } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { watchCalls } from "../support/method-calls.ts";
@@ -148,4 +149,15 @@ test("an observer redirects a first append without waiting for a leader", { time
     assert.match(await response.text(), /NOT_LEADER/);
   }
   assert.deepEqual(waits, []);
+});
+
+test("a silent writer's stream stays open while another node is behind", { timeout }, async (t) => {
+  const { mock } = t.mock.method(PeerProbes.prototype, "isAnyBehind", () => true);
+  await using client = connect(urlOf("a"));
+  const { log } = client.services;
+  const stream = "silent";
+  await client.stream(stream, { writerTimeoutMs: 1_000 }).create();
+  // The leader asks once in each tick of 200 ms, so these ticks outlast the timeout.
+  await until(async () => mock.callCount() > 5 || (await client.stream(stream).describe())?.closed === true);
+  await log.append({ stream, records: [{}] });
 });

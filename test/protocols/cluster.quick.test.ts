@@ -69,6 +69,8 @@ class FakeCluster implements ClusterView {
   status = status;
   readonly asked: unknown[] = [];
   readonly listeners = new Set<() => void>();
+  /** The calls that were made for discovery. */
+  readonly discoveries: string[] = [];
 
   replicasOf() {
     return { voters: [], leader: undefined };
@@ -78,12 +80,14 @@ class FakeCluster implements ClusterView {
     throw new Error("no test asks for the archive");
   }
 
-  async describe(namesMax: number): Promise<ClusterStatus> {
+  async describe(namesMax: number, { isDiscovery = false } = {}): Promise<ClusterStatus> {
+    if (isDiscovery) this.discoveries.push("describe");
     this.asked.push(namesMax);
     return this.status;
   }
 
-  onChange(listener: () => void): () => void {
+  onChange(listener: () => void, { isDiscovery = false } = {}): () => void {
+    if (isDiscovery) this.discoveries.push("onChange");
     this.listeners.add(listener);
     return () => this.listeners.delete(listener);
   }
@@ -270,6 +274,27 @@ describe("WatchServers", () => {
     await other.close();
     assert.match(String(await watched.ended), /unavailable.*the node is stopping/);
   });
+});
+
+test("the requests of a released client count as discovery, and those of an operator don't", async (t) => {
+  const own = new FakeCluster();
+  const other = await startTestNode({ cluster: own });
+  const session = new Http2Session(other.url);
+  t.after(async () => {
+    session.close();
+    await other.close();
+  });
+  const client = createClient(createGrpcTransport({ baseUrl: other.url, sessionManager: session }));
+  const discoveriesWith = async (namesMax: number) => {
+    await client.cluster.getServers({ namesMax });
+    for await (const _ of client.cluster.watchServers({ namesMax, intervalMs: 60_000 })) break;
+    return own.discoveries.splice(0);
+  };
+  for (const namesMax of [0, 1000]) assert.deepEqual(await discoveriesWith(namesMax), [], `${namesMax}`);
+  // Released clients send these numbers, whatever today's client does.
+  for (const namesMax of [100, 1]) {
+    assert.deepEqual(await discoveriesWith(namesMax), ["describe", "onChange", "describe"], `${namesMax}`);
+  }
 });
 
 describe("REST", () => {

@@ -252,5 +252,6 @@ function isDue(check: Check, last: Check | undefined): boolean {
   if (check.factorsVersion !== last.factorsVersion) return true;
   const hasChanged = check.placementsVersion !== last.placementsVersion;
   const pausedMs = check.atMs - last.atMs;
+  // rule pause-between-checks: otherwise each new or deleted stream would cost a visit to all others
   return pausedMs >= checkEveryMs || (hasChanged && pausedMs >= pausePerStreamMs * check.catalogue.size);
 }

@@ -49,6 +49,7 @@ export class Placer {
     const local = live.filter((node) => regions?.get(node) === regions?.get(writerAt));
     // If each region gets one replica, the nodes of a small region hold more, whichever node leads.
     const isOnePerRegion = even.length === new Set(live.map((node) => regions?.get(node))).size;
+    // rule compare-within-region: otherwise a small region would lose the streams of its writers
     const replicasMax = Math.min(...(isOnePerRegion ? local : live).map(replicas)) + extraReplicasMax;
     const leads = (node: NodeId) => load.get(node)?.leaders ?? 0;
     const meanLeads = local.reduce((sum, node) => sum + leads(node), 0) / local.length;

@@ -118,6 +118,7 @@ class Plan {
       if (count <= changesMax) this.#groups.push({ group, nodes, isChanged: false });
     }
     for (const [nodes, counts] of kinds) for (const count of counts.values()) this.#count(nodes, count);
+    // rule move-to-neighbours: otherwise each change of the voters would give the nodes more peers
     this.#distance = Math.max(...this.#replicas.values()) < ringMinReplicas ? () => 0 : ringOf(cluster);
   }
 

@@ -137,6 +137,7 @@ export class ReplicationFactors {
       const isExpected = polled.settings
         ? replicationFactor === polled.settings.replicationFactor
         : replicaCount?.(replicationFactor) === placed;
+      // rule expected-factor-needs-no-check: otherwise each new stream would cost a visit to all others
       if (!isExpected) this.version += 1;
       polled.settings = settings;
     }

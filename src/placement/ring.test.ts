@@ -71,3 +71,16 @@ test("evenly spread replicas stay where they are, also far from their leaders", 
   }));
   assert.deepEqual(rebalance(groups, clusterOf(9), 500), []);
 });
+
+test("a replica that must move or be added goes to a node near its leader", () => {
+  const groups = Array.from({ length: 90 }, (_, id) => ({
+    id,
+    factor: 0,
+    nodes: [0, 3, 6].map((step) => `n${10 + ((id + step) % 9)}`),
+  }));
+  // n10 must pass a replica to n11. Of the leaders that replicate with n10, n13 is nearest to n11.
+  const uneven = groups.with(4, { id: 4, factor: 0, nodes: ["n14", "n17", "n10"] });
+  assert.deepEqual(rebalance(uneven, clusterOf(9), 500), [{ id: 3, factor: 0, nodes: ["n13", "n16", "n11"] }]);
+  const lacking = [...groups, { id: 90, factor: 0, nodes: ["n14", "n15"] }];
+  assert.deepEqual(rebalance(lacking, clusterOf(9), 500), [{ id: 90, factor: 0, nodes: ["n14", "n15", "n13"] }]);
+});

@@ -41,6 +41,7 @@ export function needLeader(g: Group, context: StepContext): void {
   const { nowMs, settings } = context;
   const { role } = g;
   g.neededUntilMs = nowMs + needTimeouts * settings.electionMaxMs;
+  // rule request-ends-the-wait: otherwise a request would wait for the turns of thousands of idle streams
   if (role.kind === "follower" && role.campaignAtMs === role.turnAtMs) role.campaignAtMs = nowMs;
   if (!isOnDemand(g, context)) return;
   g.activeAtMs = nowMs;

@@ -65,6 +65,7 @@ export function tryCampaign(g: Group, context: StepContext): void {
   const isNeeded = nowMs < g.neededUntilMs;
   // rule late-votes-slow-campaigns: otherwise a slow node's queue would grow until every election times out
   const share = nowMs < context.congestedUntilMs ? congestedIdleShare : idleShare;
+  // rule catalogue-campaigns-at-once: otherwise no stream could be created until the idle ones have their leaders
   if (g.group === metaGroup || context.campaignCount < (isNeeded ? 1 : share) * campaigningMaxGroups) {
     campaign(g, context);
     return;

@@ -12,11 +12,15 @@ const group = 1;
 const self = replicaId("1", "a", 0);
 const leader = replicaId("2", "a", 0);
 const third = replicaId("3", "a", 0);
+const fourth = replicaId("4", "a", 0);
+const fifth = replicaId("5", "a", 0);
 const digest = new Uint8Array(32);
 
 /** A replica that follows node 2 in term 1 from time 0 on. */
 class Follower {
   readonly node = new RaftNode({ settings: lanSettings, random: () => 0.5 });
+  /** The lags that it has reported to its own followers. */
+  readonly reports: { to: string; lagMs: number }[] = [];
   nowMs = 0;
 
   constructor(voters = [self, leader, third]) {
@@ -35,6 +39,11 @@ class Follower {
   step(input: Input): void {
     for (const effect of this.node.step(input, this.nowMs)) {
       if (effect.kind === "save") this.step({ kind: "group", group, input: { kind: "saved" } });
+      if (effect.kind !== "toFollower") continue;
+      for (const message of effect.messages) {
+        if (message.kind === "commit" && message.lagMs)
+          this.reports.push({ to: effect.hello.from, lagMs: message.lagMs });
+      }
     }
   }
 
@@ -142,13 +151,13 @@ test("a near follower gives up on a silent leader after an election timeout, and
   assert.deepEqual([1, 200, 1500].map(silenceMs), [timeoutMs, timeoutMs, timeoutMs + 5000]);
 });
 
-/** The leader of term 1 from time 0 on, elected by node 2. */
+/** The leader of term 1 from time 0 on, elected by all voters. */
 class Leader extends Follower {
-  constructor() {
-    super();
+  constructor(others = [leader, third]) {
+    super([self, ...others]);
     this.step({ kind: "called", from: "2", calls: [{ kind: "stepUp", group, term: 0, from: leader, to: self }] });
     const voted = { kind: "voted", group, term: 1, asked: 1, granted: true, leader: null, pre: false } as const;
-    this.step({ kind: "called", from: "2", calls: [{ ...voted, from: leader, to: self }] });
+    for (const from of others) this.step({ kind: "called", from: nodeOf(from), calls: [{ ...voted, from, to: self }] });
     assert.equal(this.node.group(group)?.role.kind, "leader");
   }
 
@@ -196,4 +205,18 @@ test("a leader without sessions lags from the time it lost the majority", () => 
   elected.step({ kind: "ended", hello: helloOf(third) });
   elected.nowMs = 700;
   assert.equal(elected.lagMs, 400);
+});
+
+test("a leader reports its lag to a follower among five voters, but not among three", () => {
+  const reportsWith = (others: ReplicaId[]) => {
+    const elected = new Leader(others);
+    for (const replica of others) elected.accept(replica);
+    // Among five, the silent three could elect another leader while node 3 still hears from this one.
+    elected.nowMs = 400;
+    if (others.length > 2) elected.receiveFrom(third, { kind: "heartbeatResponse", n: 1 });
+    elected.step({ kind: "tick" });
+    return elected.reports.filter(({ to }) => to === "3");
+  };
+  assert.deepEqual(reportsWith([leader, third, fourth, fifth]), [{ to: "3", lagMs: 400 }]);
+  assert.deepEqual(reportsWith([leader, third]), []);
 });

@@ -107,6 +107,7 @@ export function reportLag(g: Group, context: StepContext): boolean {
 function completesMajority(g: Group, { replica }: PendingFetch): boolean {
   const { role, log, self } = g;
   if (role.kind !== "leader" || !log.votersAreCommitted) return false;
+  // rule minority-gets-lag-reports: among five voters, three others could elect a leader while this follower looks current
   return isMajority(log.voters, (voter) => voter === self || (voter === replica && countsForQuorum(g, role, voter)));
 }
 

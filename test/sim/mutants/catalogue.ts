@@ -20,6 +20,30 @@ export const catalogue: Mutants = {
       runs: { seeds: 20, says: /no neighbour of/ },
     },
     {
+      broken: "replicas move to any nodes",
+      rule: "move-to-neighbours",
+      instead: "this.#distance = () => 0;",
+      fails: "src/placement/ring.test.ts > a replica that must move",
+    },
+    {
+      broken: "the nodes of a small region count as too full to lead",
+      rule: "compare-within-region",
+      instead: "const replicasMax = Math.min(...live.map(replicas)) + extraReplicasMax;",
+      fails: "src/placement/ring.test.ts > regions of different sizes",
+    },
+    {
+      broken: "all placements are checked after each deletion",
+      rule: "pause-between-checks",
+      instead: "return pausedMs >= checkEveryMs || hasChanged;",
+      fails: "src/placement/meta-leader.test.ts > checks the placements of many streams only",
+    },
+    {
+      broken: "all placements are checked after the first poll of each stream",
+      rule: "expected-factor-needs-no-check",
+      instead: "if (!isExpected || !polled.settings) this.version += 1;",
+      fails: "src/placement/meta-leader.test.ts > visits no other stream",
+    },
+    {
       broken: "a starting node creates missing logs from an outdated catalogue",
       rule: "create-after-catch-up",
       instead: "",

@@ -196,5 +196,23 @@ export const dormancy: Mutants = {
       instead: "const share = idleShare;",
       fails: `${campaigns} > fewer groups campaign`,
     },
+    {
+      broken: "no follower among five voters learns of its leader's lag",
+      rule: "minority-gets-lag-reports",
+      instead: "return true;",
+      fails: "src/raft/lag.test.ts > a leader reports its lag",
+    },
+    {
+      broken: "the catalogue waits for the elections of streams",
+      rule: "catalogue-campaigns-at-once",
+      before: "if (g.group !== metaGroup || context.campaignCount < campaigningMaxGroups)",
+      fails: `${campaigns} > the catalogue doesn't wait`,
+    },
+    {
+      broken: "a group with a request keeps its turn among the idle ones",
+      rule: "request-ends-the-wait",
+      instead: "",
+      fails: `${campaigns} > streams with a request`,
+    },
   ],
 };

@@ -41,10 +41,19 @@ async function failingAddress(marker: string, fault: "dies" | "freezes" = "dies"
       else if (fault === "dies") close(clients);
     });
   });
+  // It stalls together with the first address. Otherwise a command could leave that one before its fault.
+  const relay = net.createServer((near) => {
+    const far = net.connect(Number(new URL(url).port), "127.0.0.1");
+    for (const socket of [near, far]) upstreams.push(socket.on("error", () => {}));
+    near.pipe(far).pipe(near);
+  });
   return {
-    servers: `${await listen(server)},${url}`,
+    servers: `${await listen(server)},${await listen(relay)}`,
     hasFailed: () => hasFailed,
-    [Symbol.dispose]: () => close([...clients, ...upstreams]),
+    [Symbol.dispose]() {
+      relay.close();
+      close([...clients, ...upstreams]);
+    },
   };
 }
 

@@ -21,6 +21,7 @@ import {
 import { all } from "../client/support/all.ts";
 import { startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { eventually } from "../support/eventually.ts";
 import { MemoryBucket, rejectWith } from "../support/memory-bucket.ts";
 import { pushArgs } from "../support/push-node.ts";
 import { startPushReceiver } from "../support/push-receiver.ts";
@@ -127,10 +128,17 @@ test("a node without a replica serves local records while its archived reads wai
   const client = clientOf(held.stranger);
   const release = holdDownloads(bucket);
   bucket.requests.length = 0;
-  const reads = range(0, 30).map(() => readOffsets(client, "held"));
+  let timedOut = 0;
+  // A forwarded read waits for ten seconds, and the checks below may take longer.
+  const readAgain = () => {
+    timedOut += 1;
+    return eventually(() => readOffsets(client, "held"));
+  };
+  const reads = range(0, 30).map(() => readOffsets(client, "held").catch(readAgain));
   await until(() => bucket.requests.some(({ line }) => isDownload(line)));
   const previousDigest = held.receipts[base / 10 - 1]?.digest;
   assert.deepEqual(await readOffsets(client, "held", base), range(base, end));
+  assert.equal(timedOut, 0);
   const border = { stream: "held", start: at(base), previousDigest };
   const { nextOffset, unchecked } = await client.log.read(border);
   assert.deepEqual([Number(nextOffset), unchecked], [end, undefined]);

@@ -14,6 +14,7 @@ import { codeOf } from "../../src/host/system-errors.ts";
 import { Consistency } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { archiveArgs, at, evict, segmentRecords } from "../archive/support/archived-streams.ts";
 import { runCli } from "../support/cli.ts";
+import { patientArgs } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { hasS3Server, startS3Server, withVariables } from "../support/s3-servers.ts";
 import { unless } from "../support/skip.ts";
@@ -34,7 +35,7 @@ test("within a day, no file and no object has an erased user's records, and othe
   const source = (file: string) => path.join(import.meta.dirname, file);
   const command = [process.execPath, "--preload", source("support/shifted-clock.ts"), source("../../src/cli/main.ts")];
   const program = withVariables({ ...s3.environment, SHIFTED_HOURS_FILE: hoursFile }, command);
-  const args = [...archiveArgs(s3.place), "--archive-sweep-interval", "1s"];
+  const args = [...archiveArgs(s3.place), "--archive-sweep-interval", "1s", ...patientArgs];
 
   await withCluster({ nodes: 3, program, args }, async (cluster) => {
     const { client, close } = connectTo(cluster.node("a").url);
@@ -84,8 +85,14 @@ function setHours(hours: number): void {
 async function write(client: NodeClient, user: string): Promise<void> {
   const marker = Buffer.from(markerOf(user));
   const own = `users/${user}`;
+  let producers = 0;
   const append = (stream: string, count: number, bytes: number) =>
-    client.log.append({ stream, records: Array(count).fill({ key: marker, value: Buffer.alloc(bytes, marker) }) });
+    client.log.append({
+      stream,
+      // With a producer, the node may retry after an election.
+      producer: { id: Buffer.from(String(producers++).padStart(16)) },
+      records: Array(count).fill({ key: marker, value: Buffer.alloc(bytes, marker) }),
+    });
   await append(`inbox-${user}`, 1, 100);
   await append(`${own}/small`, 3, 100);
   await append(`${own}/large`, 30, 10_000);

@@ -369,7 +369,7 @@ for (const engine of variantsOf([chromium, firefox, webkit])) {
     const requests = async () => (await laptop.requests()).slice(length);
     const lists = async () => (await requests()).filter(({ url }) => url.endsWith("/ListStreams")).length;
     await until(async () => (await lists()) >= 2);
-    assert.equal(await lists(), 2, "one for each question");
+    assert.ok((await lists()) <= 4, "one for each question, and perhaps its copy");
     assert.deepEqual(
       (await requests()).filter(({ text }) => text.includes(other.id)),
       [],

@@ -49,7 +49,8 @@ export async function runTestFiles(files, { isLong }) {
   const light = jobs.filter((job) => !isHeavy(job[0]) && !solo.includes(job));
   const heavyLane = () => runNext(heavy).then(() => runNext(light));
   const lanes = [heavyLane(), runNext(light).then(heavyLane)];
-  if (!isLong) lanes.push(heavyLane(), runNext(light), runNext(light).then(heavyLane));
+  // With more lanes on two cores, a cluster of six nodes gets too little CPU time to finish its elections.
+  if (!isLong) lanes.push(heavyLane(), runNext(light).then(heavyLane));
   await Promise.all(lanes);
   await runNext(solo);
 

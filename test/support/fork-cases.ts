@@ -29,11 +29,16 @@ export class JsonRpcs {
 
   /** Repeats a call while leaders change. */
   async call(rpc: string, request: object) {
-    let answer = await this.once(rpc, request);
+    // A node may close an idle connection just as it is used again.
+    const send = () =>
+      this.once(rpc, request).catch((error) =>
+        error.code === "ECONNRESET" ? { code: "unavailable", message: String(error) } : Promise.reject(error),
+      );
+    let answer = await send();
     const isFinal = () => answer.code !== "unavailable" && !answer.message?.includes("doesn't answer");
     await until(
       async () => {
-        if (!isFinal()) answer = await this.once(rpc, request);
+        if (!isFinal()) answer = await send();
         return isFinal();
       },
       () => answer.message,

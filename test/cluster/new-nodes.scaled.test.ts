@@ -7,7 +7,7 @@ import { connect } from "../../src/client/index.ts";
 import type { Cluster } from "../support/cluster.ts";
 import { patientArgs } from "../support/cluster.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
-import { isLong, variantsOf } from "../support/long.ts";
+import { isLong, longTest, variantsOf } from "../support/long.ts";
 import { useManyStreams } from "../support/many-streams.ts";
 import { withCluster } from "../support/with-cluster.ts";
 import { callRpc } from "./support/dormancy.ts";
@@ -27,34 +27,38 @@ test("a node that has just become a voter knows the leader, so its requests don'
   });
 });
 
-test("one node grows to three and to five, and can be killed as soon as the new nodes are ready", options, async () => {
-  const nodes = [wanting(1), wanting(3), wanting(3), wanting(5), wanting(5), wanting(5)];
-  await withCluster({ nodes, voters: 1, start: 1 }, async (cluster) => {
-    const [a, b] = [cluster.node("a"), cluster.node("b")];
-    await appendToAll(a, names);
-    await callRpc(a, "ConsumerService/CommitCursor", { stream: "s0", cursor: "mine", offset: "1" });
-    await callRpc(a, "StreamService/CreateStream", { name: "single", settings: { replicationFactor: "1" } });
+longTest(
+  "one node grows to three and to five, and can be killed as soon as the new nodes are ready",
+  options,
+  async () => {
+    const nodes = [wanting(1), wanting(3), wanting(3), wanting(5), wanting(5), wanting(5)];
+    await withCluster({ nodes, voters: 1, start: 1 }, async (cluster) => {
+      const [a, b] = [cluster.node("a"), cluster.node("b")];
+      await appendToAll(a, names);
+      await callRpc(a, "ConsumerService/CommitCursor", { stream: "s0", cursor: "mine", offset: "1" });
+      await callRpc(a, "StreamService/CreateStream", { name: "single", settings: { replicationFactor: "1" } });
 
-    const created = await startWhileCreating(cluster, ["b", "c"]);
-    await a.end("SIGKILL");
-    await appendToAll(b, [...names, ...created, "new"]);
-    await callRpc(b, "ConsumerService/CommitCursor", { stream: "s0", cursor: "mine", offset: "2" });
+      const created = await startWhileCreating(cluster, ["b", "c"]);
+      await a.end("SIGKILL");
+      await appendToAll(b, [...names, ...created, "new"]);
+      await callRpc(b, "ConsumerService/CommitCursor", { stream: "s0", cursor: "mine", offset: "2" });
 
-    await cluster.start(["a"]);
-    // One of the three remains a spare.
-    await cluster.start(["d", "e", "f"]);
-    // A single follower may not have the last change yet.
-    const views = await Promise.all(cluster.nodes.map(serversAt));
-    const voters = [...new Set(views.flatMap((view) => view?.cluster?.voters ?? []))].sort();
-    assert.equal(voters.length, 5);
-    await cluster.end("SIGKILL");
-    for (const id of voters.slice(3)) {
-      const copied = (await storedEnds(cluster.node(id).data)).filter((end) => end === 2);
-      assert.ok(copied.length >= names.length / 2, `${id} has ${copied.length} streams`);
-    }
-    for (const { output } of cluster.nodes) assert.doesNotMatch(output, /waits no longer/);
-  });
-});
+      await cluster.start(["a"]);
+      // One of the three remains a spare.
+      await cluster.start(["d", "e", "f"]);
+      // A single follower may not have the last change yet.
+      const views = await Promise.all(cluster.nodes.map(serversAt));
+      const voters = [...new Set(views.flatMap((view) => view?.cluster?.voters ?? []))].sort();
+      assert.equal(voters.length, 5);
+      await cluster.end("SIGKILL");
+      for (const id of voters.slice(3)) {
+        const copied = (await storedEnds(cluster.node(id).data)).filter((end) => end === 2);
+        assert.ok(copied.length >= names.length / 2, `${id} has ${copied.length} streams`);
+      }
+      for (const { output } of cluster.nodes) assert.doesNotMatch(output, /waits no longer/);
+    });
+  },
+);
 
 for (const kind of variantsOf(["dormant", "awake"])) {
   test(

@@ -12,7 +12,7 @@ import { SubscriptionState } from "../../src/wire/gen/tailrace/v1/push_pb.ts";
 import { backupScene, filesIn, runOk } from "../support/backups.ts";
 import { type Cluster, startCluster } from "../support/cluster.ts";
 import { eventually } from "../support/eventually.ts";
-import { isLong } from "../support/long.ts";
+import { isLong, variantsOf } from "../support/long.ts";
 import { cliCommand } from "../support/node-process.ts";
 import { type Pushed, type PushReceiver, startPushReceiver } from "../support/push-receiver.ts";
 import { needsRelease, secondReleasedCommit } from "../support/released.ts";
@@ -65,7 +65,7 @@ test("while the sender is killed and paused, every record arrives, and first del
     isWriting = false;
   });
 
-  for (const fault of isLong ? [...faults, ...faults, ...faults, ...faults] : faults) {
+  for (const fault of isLong ? [...faults, ...faults, ...faults, ...faults] : variantsOf(faults)) {
     const sender = await leaderOf(cluster.node(healthy).url, "_consumers");
     healthy = ids.find((id) => id !== sender) ?? assert.fail();
     const node = cluster.node(sender);

@@ -5,7 +5,7 @@ import * as Y from "yjs";
 import { connect, type Fold, type Folded, text } from "../../src/client/index.ts";
 import { Form } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { all } from "../client/support/all.ts";
-import { isLong } from "../support/long.ts";
+import { isLong, longTest } from "../support/long.ts";
 import { chooseSeed, type Seeded, seeded } from "../support/seeded.ts";
 import { until } from "../support/until.ts";
 import { shareCluster } from "../support/with-cluster.ts";
@@ -14,7 +14,7 @@ import { callRpc } from "./support/dormancy.ts";
 const options = { timeout: 600_000 };
 const withCluster = shareCluster({ nodes: 3 });
 
-test("reads, long polls, tails and groups pass runs of large snapshots, through every node", options, () =>
+longTest("reads, long polls, tails and groups pass runs of large snapshots, through every node", options, () =>
   withCluster(async (cluster) => {
     const name = "runs";
     await using client = connect(cluster.urls);

@@ -17,6 +17,7 @@ import { runCli } from "../support/cli.ts";
 import { type Cluster, startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { eventually } from "../support/eventually.ts";
+import { longTest } from "../support/long.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
 import { checkLooks, markup, rowsOf, withConsole } from "./support/console.ts";
@@ -202,7 +203,7 @@ describe("the cluster view", ifChromium, () => {
       );
     });
 
-    test("doesn't pass the last state for current while the page's own node is dead", options, async () => {
+    longTest("doesn't pass the last state for current while the page's own node is dead", options, async () => {
       await open(async (page) => {
         await shows(fact(page, "Health"), "Healthy");
         await cluster.node("watcher").end("SIGKILL");
@@ -219,7 +220,7 @@ describe("the cluster view", ifChromium, () => {
       });
     });
 
-    test(
+    longTest(
       "a node that restarted without a majority takes the streams from others, or says unknown",
       options,
       async () => {

@@ -472,7 +472,7 @@ test("secrets in credentials, headers, payloads and URLs are shown nowhere", { t
   };
 
   for (const credential of Object.values(credentials)) {
-    for (const protocol of rpcProtocols) {
+    for (const protocol of credential === admin ? rpcProtocols : variantsOf(rpcProtocols)) {
       const headers = { ...otherHeaders(), ...credential.headers };
       const client = new RpcCaller(node.url, protocol, { ...credential, headers });
       for (const [rpc, method] of allRpcs) {
@@ -513,6 +513,7 @@ test("secrets in credentials, headers, payloads and URLs are shown nowhere", { t
   }
   const metrics = await ask(node.url, { method: "GET", path: "/metrics" }, admin);
   assert.match(metrics.body, /tailrace_calls_total/);
+  await until(async () => (await node.stored(admin)).some(({ subject }) => subject === `jwt:${issuer}:nobody`));
   const stored = await node.stored(admin);
   await node.close();
   const outputs = { log: node.lines, stream: stored.map((entry) => JSON.stringify(entry)), metrics: [metrics.body] };

@@ -10,6 +10,7 @@ import type { CertificateFiles } from "../support/certificates.ts";
 import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { keySetText, signingKey } from "../support/key-server.ts";
+import { isLong, variantsOf } from "../support/long.ts";
 import { startNode } from "../support/node-process.ts";
 import { type OpensslRequest, opensslCertificate, pemOf, withOpenssl } from "../support/openssl.ts";
 import { compileForNode, hasDeno, removeCompiled, scaledPrograms } from "../support/runtimes.ts";
@@ -28,7 +29,9 @@ import {
 } from "./support/secured-node.ts";
 
 const timeout = 120_000;
-before(() => compileForNode());
+before(() => {
+  if (isLong) compileForNode();
+});
 after(removeCompiled);
 
 async function statusOf(url: string, credential: Credential): Promise<number> {
@@ -66,7 +69,7 @@ async function dataWithPolicy(folder: string): Promise<string> {
   return data;
 }
 
-for (const { runtime, program } of scaledPrograms) {
+for (const { runtime, program } of variantsOf(scaledPrograms)) {
   const options = { ...withOpenssl, ...unless(runtime !== "deno" || hasDeno, "Deno is not installed"), timeout };
 
   test(`on ${runtime}, trust in a root narrows to one of its intermediate authorities`, options, async () => {

@@ -24,7 +24,7 @@ import { needsRelease, thirdReleasedCommit } from "../support/released.ts";
 import { releasedProgram } from "../support/released-program.ts";
 import { until } from "../support/until.ts";
 import { clusterCases, userCases } from "./support/cases.ts";
-import { fronts, routesOf } from "./support/fronts.ts";
+import { type Front, fronts, routesOf } from "./support/fronts.ts";
 import { checkMatrix, checkOwnerRejected, checkStrangers, type MatrixOptions, policyChange } from "./support/matrix.ts";
 import { operator, policyOf, Scene } from "./support/scene.ts";
 
@@ -84,7 +84,7 @@ test("users are kept apart without a majority, through a follower, and through a
   await using cluster = await start({ nodes: 2 });
   await admitUsers(cluster.node(0));
   const node = cluster.node("a");
-  const scenes = await created(newScenes(), node);
+  const scenes = await created(newScenes(variantsOf(fronts)), node);
   const states = () => Promise.all(scenes.map((scene) => scene.state()));
   const [before, policy] = [await states(), await policyChange(present(scenes[0], "there is a front"))];
 
@@ -111,9 +111,9 @@ test("users are kept apart without a majority, through a follower, and through a
   assert.deepEqual(await states(), before);
 
   await avoidLeaders(cluster, scenes, 2);
-  await checkMatrix(variantsOf(scenes));
+  await checkMatrix(scenes);
 
-  const single = newScenes();
+  const single = newScenes(variantsOf(fronts));
   for (const { chat } of single)
     await scenes[0]?.call("SetDefaults", { prefix: chat, settings: { replicationFactor: 1 } });
   await created(single, node);
@@ -186,8 +186,8 @@ async function setPolicy({ url }: ClusterNode, policy: string) {
 }
 
 /** A scene for each front. */
-function newScenes(): Scene[] {
-  const scenes = fronts.map((front) => new Scene(front, known, receiver.url));
+function newScenes(chosen: readonly Front[] = fronts): Scene[] {
+  const scenes = chosen.map((front) => new Scene(front, known, receiver.url));
   opened.push(...scenes);
   return scenes;
 }

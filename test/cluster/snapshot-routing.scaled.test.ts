@@ -7,6 +7,7 @@ import { StreamService } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { RpcCaller, rpcProtocols } from "../protocols/support/secured-node.ts";
 import { type Cluster, startCluster } from "../support/cluster.ts";
 import { JsonRpcs } from "../support/fork-cases.ts";
+import { variantsOf } from "../support/long.ts";
 import { useManyStreams } from "../support/many-streams.ts";
 import { until } from "../support/until.ts";
 
@@ -45,7 +46,7 @@ test("the largest snapshot is forwarded and replicated, in every protocol", opti
   await at("a").create(name, ["a"], { replicationFactor: 2 });
   const { voters } = (await at("a").get(name)).stream.replicas;
   const { url } = cluster.node(["a", "b", "c"].find((id) => !voters.includes(id)) ?? "");
-  for (const protocol of rpcProtocols) {
+  for (const protocol of variantsOf(rpcProtocols)) {
     const caller = new RpcCaller(url, protocol, { tls: {}, headers: {} });
     const value = randomBytes(defaultLimits.batchMaxBytes).toString("base64");
     const saved = await caller.call(StreamService.method.setSnapshot, { name, offset: 1, value });

@@ -6,6 +6,7 @@ import { test } from "node:test";
 import { Credentials } from "../protocols/support/secured-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { delayedRecord, delayForMany, greedyRights, pushToSilence, rpc } from "../support/greedy-consumers.ts";
+import { longTest } from "../support/long.ts";
 import { startNode } from "../support/node-process.ts";
 import { pushArgs } from "../support/push-node.ts";
 import { startPushReceiver } from "../support/push-receiver.ts";
@@ -79,7 +80,7 @@ test(
   },
 );
 
-test("160,000 delayed records under 32 subscriptions don't stop another caller's group", options, async () => {
+longTest("160,000 delayed records under 32 subscriptions don't stop another caller's group", options, async () => {
   // A small share is reached sooner.
   await using node = await start("--client-share-max-percent", "4");
   using _silent = await delayForMany(node.greedy);

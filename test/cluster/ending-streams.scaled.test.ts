@@ -65,7 +65,7 @@ test("every node reports a close and renews a stream, with or without a replica"
   }),
 );
 
-test("closes, sequences and expiry outlast the leader, and a node joins a trimmed catalogue", { timeout }, () =>
+longTest("closes, sequences and expiry outlast the leader, and a node joins a trimmed catalogue", { timeout }, () =>
   withCluster(threeNodes, async (cluster) => {
     await rest(cluster.node(0), "POST", "streams/closed/records?close=true", "a");
     await rest(cluster.node(0), "POST", "streams/sequenced/records?writer_sequence=5", "a");

@@ -22,6 +22,7 @@ import { all } from "../client/support/all.ts";
 import { startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { eventually } from "../support/eventually.ts";
+import { longTest } from "../support/long.ts";
 import { MemoryBucket, rejectWith } from "../support/memory-bucket.ts";
 import { pushArgs } from "../support/push-node.ts";
 import { startPushReceiver } from "../support/push-receiver.ts";
@@ -169,7 +170,7 @@ test("a node without a replica needs no archive to check the end that it has fol
   await tail;
 });
 
-test("a node without a replica blames the archive if the download of a snapshot hangs", options, async () => {
+longTest("a node without a replica blames the archive if the download of a snapshot hangs", options, async () => {
   const client = clientOf("a");
   const saved = async (name: string, offset: bigint) => {
     await fill(client, name, 0, 100);
@@ -207,7 +208,7 @@ test("a replica whose credentials are rejected lets another node read", options,
   });
 });
 
-test("a replica with another location lets another node read", options, async () => {
+longTest("a replica with another location lets another node read", options, async () => {
   const args = [...archiveArgs(`${bucket.place}/other`), ...otherArgs];
   await cluster.node("o").restart({ program: bucket.program(), args });
   await untilEvicted(clientOf("o"), "replicated", base);
@@ -217,7 +218,7 @@ test("a replica with another location lets another node read", options, async ()
   });
 });
 
-test("a follower that was restarted without an archive lets another node read", options, async () => {
+longTest("a follower that was restarted without an archive lets another node read", options, async () => {
   const id = replicated.follower;
   await untilEvicted(clientOf(id), "replicated", base);
   await cluster.node(id).restart({ args: otherArgs });

@@ -5,13 +5,14 @@ import { test } from "node:test";
 import { connect } from "../../src/client/index.ts";
 import { runCli } from "../support/cli.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
+import { longTest } from "../support/long.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
 
 const options = { timeout: 240_000 };
 const streams = Array.from({ length: 10 }, (_, at) => `s${at}`);
 
-test("with three of five nodes left, one on a new disk, status names only the missing ones", options, async () => {
+longTest("with three of five nodes left, one on a new disk, status names only the missing ones", options, async () => {
   await withCluster({ nodes: 5, args: ["--voters-wanted", "5"] }, async (cluster) => {
     const [a, b] = [cluster.node("a"), cluster.node("b")];
     await statusWith(a, /5 nodes.*\nnothing is wrong/);

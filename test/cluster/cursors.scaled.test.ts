@@ -11,6 +11,7 @@ import { appendBatch } from "../../src/client/append/append.ts";
 import { toRequestError } from "../../src/client/index.ts";
 import { patientArgs } from "../support/cluster.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
+import { isLong, variantsOf } from "../support/long.ts";
 import { payloadOf } from "../support/streams.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
@@ -26,7 +27,9 @@ test("no commit is lost when the leader changes, is killed, or all nodes restart
     assert.ok(first);
     await append(first);
     const consumers = cluster.nodes.flatMap((node, at) =>
-      [0, 1].map((number) => new Consumer(`${node.id}/${number}`, [...cluster.nodes.slice(at), ...cluster.nodes])),
+      variantsOf([0, 1]).map(
+        (number) => new Consumer(`${node.id}/${number}`, [...cluster.nodes.slice(at), ...cluster.nodes]),
+      ),
     );
     const progress = async () => {
       const before = consumers.map(({ committed }) => committed);
@@ -36,7 +39,7 @@ test("no commit is lost when the leader changes, is killed, or all nodes restart
       );
     };
     await progress();
-    for (const node of cluster.nodes) {
+    for (const node of isLong ? cluster.nodes : others) {
       await lead(node, "_consumers");
       await progress();
     }

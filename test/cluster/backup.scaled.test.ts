@@ -8,6 +8,7 @@ import { connect, text } from "../../src/client/index.ts";
 import { runCli } from "../support/cli.ts";
 import { patientArgs } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { isLong } from "../support/long.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
 import { agreed } from "./support/judge.ts";
@@ -56,7 +57,7 @@ test("the restored cluster has all records acknowledged before the backup, with 
       }
     });
     try {
-      for (const { url } of nodes) {
+      for (const { url } of isLong ? nodes : nodes.slice(0, 2)) {
         const last = new Map(acknowledged);
         await until(() => names.every((name) => (acknowledged.get(name) ?? 0) > (last.get(name) ?? 0) + 3));
         const before = new Map(acknowledged);

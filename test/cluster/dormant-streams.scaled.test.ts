@@ -7,6 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { runCli } from "../support/cli.ts";
 import { type Cluster, type NodeSpec, patientArgs, startCluster } from "../support/cluster.ts";
 import { eventually } from "../support/eventually.ts";
+import { longTest } from "../support/long.ts";
 import { useManyStreams } from "../support/many-streams.ts";
 import { until } from "../support/until.ts";
 import { appendValue, callRpc, ledBy, metricAt, untilMetric, valuesAt, voters } from "./support/dormancy.ts";
@@ -37,7 +38,7 @@ async function untilPrints(cluster: Cluster, args: readonly string[], expected: 
   await until(matches, () => printed);
 }
 
-test("after a restart no stream elects a leader until it is used, through any node", options, async (t) => {
+longTest("after a restart no stream elects a leader until it is used, through any node", options, async (t) => {
   const cluster = await filled(t, [{ id: "o", region: "there", role: "observer" }]);
   await callRpc(cluster.node("a"), "StreamService/CloseStream", { name: "s0" });
   await cluster.restart([...voters, "o"]);
@@ -120,7 +121,7 @@ test("a node that was down, restored or wiped gets its dormant streams back befo
   for (const name of [...names, "empty"]) await appendValue(cluster.node("b"), name, "third");
 });
 
-test(
+longTest(
   "status counts dormant streams that are behind or lack a majority, and recover resumes them",
   options,
   async (t) => {

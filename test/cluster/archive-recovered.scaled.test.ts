@@ -8,6 +8,7 @@ import { fillArchived, run, runOk, valuesOf } from "../support/backups.ts";
 import { startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { eventually } from "../support/eventually.ts";
+import { longTest } from "../support/long.ts";
 import { until } from "../support/until.ts";
 
 const folder = temporaryFolder();
@@ -42,27 +43,34 @@ test("the archived records of a stream that a recovery has emptied outlast a tri
   assert.deepEqual(await valuesOf(client, stream), values.slice(0, 8));
 });
 
-test("a recovered stream that is deleted before any survey leaves its archived records", {
-  timeout: 180_000,
-}, async () => {
-  const [archive, name] = [temporaryFolder(), "orders"];
-  await using cluster = await startCluster({ nodes: 3, args: archiveArgs(archive) });
-  await using first = connect(cluster.node("a").url);
-  await first.services.streams.createStream({ name, settings: { replicationFactor: 1n, segmentMaxBytes: 1n << 20n } });
-  await fillArchived(first, name, 10);
-  const stranded = piecesIn(archive);
-  const lost = cluster.node((await first.services.streams.getStream({ name })).stream?.replicas?.voters[0] ?? "");
-  const [{ url } = assert.fail()] = cluster.others(lost);
-  const owner = path.join(archive, "archive/owner");
-  fs.renameSync(owner, `${owner}.away`);
-  await lost.end("SIGKILL");
-  await until(async () => (await run(url, ["cluster", "recover", lost.id, "--accept-loss"])).code === 0);
-  await using client = connect(url);
-  await client.services.streams.deleteStream({ name });
-  fs.renameSync(`${owner}.away`, owner);
-  await sweeps(archive);
-  assert.deepEqual(piecesIn(archive), stranded);
-  await eventually(async () => {
-    assert.match((await run(url, ["cluster", "status"])).stdout, /the archive has 2 stranded objects/);
-  });
-});
+longTest(
+  "a recovered stream that is deleted before any survey leaves its archived records",
+  {
+    timeout: 180_000,
+  },
+  async () => {
+    const [archive, name] = [temporaryFolder(), "orders"];
+    await using cluster = await startCluster({ nodes: 3, args: archiveArgs(archive) });
+    await using first = connect(cluster.node("a").url);
+    await first.services.streams.createStream({
+      name,
+      settings: { replicationFactor: 1n, segmentMaxBytes: 1n << 20n },
+    });
+    await fillArchived(first, name, 10);
+    const stranded = piecesIn(archive);
+    const lost = cluster.node((await first.services.streams.getStream({ name })).stream?.replicas?.voters[0] ?? "");
+    const [{ url } = assert.fail()] = cluster.others(lost);
+    const owner = path.join(archive, "archive/owner");
+    fs.renameSync(owner, `${owner}.away`);
+    await lost.end("SIGKILL");
+    await until(async () => (await run(url, ["cluster", "recover", lost.id, "--accept-loss"])).code === 0);
+    await using client = connect(url);
+    await client.services.streams.deleteStream({ name });
+    fs.renameSync(`${owner}.away`, owner);
+    await sweeps(archive);
+    assert.deepEqual(piecesIn(archive), stranded);
+    await eventually(async () => {
+      assert.match((await run(url, ["cluster", "status"])).stdout, /the archive has 2 stranded objects/);
+    });
+  },
+);

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { type Cluster, startCluster } from "../support/cluster.ts";
 import { forkCases, JsonRpcs } from "../support/fork-cases.ts";
+import { variantsOf } from "../support/long.ts";
 import { SlowFork } from "../support/slow-fork.ts";
 
 let cluster: Cluster;
@@ -25,7 +26,7 @@ test("each node forks a source with one replica that saves and trims during the 
   await rpcs.create("busy", slow.values, { replicationFactor: 1 });
   await rpcs.setSnapshot("busy", 60, "60");
   await rpcs.trim("busy", 1);
-  for (const [at, { url }] of cluster.nodes.entries()) {
+  for (const [at, { url }] of variantsOf(cluster.nodes).entries()) {
     const [name, end] = [`busy/${at}`, 60 + at];
     const settings = { batchMaxBytes: 4_096, replicationFactor: 3 };
     const { answer } = await slow.begin(url, { name, source: "busy", settings }, 0.1);
@@ -42,11 +43,11 @@ test("each node forks a source with one replica that saves and trims during the 
 test("whichever node is killed during the copy, there is a whole fork or none", { timeout: 300_000 }, async () => {
   const slow = new SlowFork(rpcs, 60);
   await slow.createSource();
-  for (const [killed, copier] of [
+  for (const [killed, copier] of variantsOf([
     [0, 0],
     [1, 2],
     [2, 0],
-  ] as const) {
+  ] as const)) {
     const name = `killed/${killed}`;
     const { answer } = await slow.begin(cluster.node(copier).url, slow.request(name), 0.1 + 0.3 * killed);
     await cluster.node(killed).end("SIGKILL");

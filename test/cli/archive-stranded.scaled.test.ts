@@ -4,7 +4,7 @@ import * as fs from "node:fs";
 import { before, test } from "node:test";
 import { piecesIn, sweeps } from "../support/archived-streams.ts";
 import { backUp, backupScene, filesIn, fill, fillArchived, flipBit, run, runOk, valuesOf } from "../support/backups.ts";
-import { runsOf } from "../support/long.ts";
+import { longTest, variantsOf } from "../support/long.ts";
 import { until } from "../support/until.ts";
 
 const options = { timeout: 120_000 };
@@ -104,14 +104,14 @@ test(
   },
 );
 
-test("records that a repair has dropped from the list are salvaged", options, async () => {
+longTest("records that a repair has dropped from the list are salvaged", options, async () => {
   const data = copyOf(snapshot);
   flipBit(filesIn(data).find((file) => file.endsWith(".log") && fs.statSync(file).size > 1e6) ?? "");
   await runOk("", ["repair", data, "--accept-loss"]);
   assert.deepEqual(await salvaged(await startWithArchive(copyOf(original), data)), ["s 0-20", "newer 0-8"]);
 });
 
-test(
+longTest(
   "a backup from before the first use leads to the archive, and a salvage goes on after damage",
   options,
   async () => {
@@ -126,7 +126,7 @@ test(
   },
 );
 
-test("a restored stream that is deleted before the adoption leaves its later records", options, async () => {
+longTest("a restored stream that is deleted before the adoption leaves its later records", options, async () => {
   const [archive, data] = [copyOf(original), newPath()];
   await run("", ["restore", archive, data]);
   const node = await startWithArchive(archive, data);
@@ -136,12 +136,12 @@ test("a restored stream that is deleted before the adoption leaves its later rec
   assert.deepEqual(await salvaged(node), ["s 8-20", "newer 0-8"]);
 });
 
-for (const [cause, action, kept] of [
+for (const [cause, action, kept] of variantsOf([
   ["a repair", "deleted", "s 0-20"],
   ["a start from a snapshot", "trimmed", "s 8-20"],
   ["a repair", "trimmed", "s 0-20"],
   ["a start from a snapshot", "deleted", "s 0-20"],
-].slice(0, runsOf(4))) {
+])) {
   test(`after ${cause}, a stream that is ${action} before any survey leaves its lost records`, options, async () => {
     const [archive, data] = [copyOf(original), copyOf(snapshot)];
     if (cause === "a repair") {

@@ -5,7 +5,7 @@ import { connect, json, nearest, type Picker, type Tailrace, text } from "../../
 import { between, client } from "../cluster/support/host.ts";
 import { separateHosts, whyNoCuts } from "../cluster/support/hosts.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
-import { isLong } from "../support/long.ts";
+import { isLong, variantsOf } from "../support/long.ts";
 import { ServerProcess } from "../support/node-process.ts";
 import { runtimeCommand } from "../support/runtime.ts";
 import { unless } from "../support/skip.ts";
@@ -129,7 +129,7 @@ test("workers process each record, and continue when nodes are killed", { timeou
       stream.work("all", work, { concurrency: 3, leaseMs: 5_000, signal: stop.signal }),
     );
     // One of the nodes leads the stream, and one leads `_consumers`.
-    for (const [i, node] of cluster.nodes.entries()) {
+    for (const [i, node] of variantsOf(cluster.nodes).entries()) {
       await until(() => worked.size >= 75 * i + 25);
       await node.end("SIGKILL");
       await until(() => worked.size >= 75 * i + 50);

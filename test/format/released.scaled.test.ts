@@ -123,7 +123,7 @@ for (const commit of releasedCommits) {
         for (const node of nodes) await until(async () => (await newest(node)).equals(moreThrice));
       });
 
-    if (isFirstRelease) return;
+    if (isFirstRelease || !opensAll) return;
 
     test("a backup is restored with all streams, cursors and groups", { timeout: 120_000 }, async () => {
       await printed("", ["restore", path.join(root, "backup"), "--check"]);
@@ -146,7 +146,7 @@ for (const commit of releasedCommits) {
 
     if (commit === secondReleasedCommit) return;
 
-    for (const folder of opensAll ? ["edge", "edge-restored"] : ["edge"]) {
+    for (const folder of ["edge", "edge-restored"]) {
       test(`${folder}: closes, forks, defaults, archives and subscriptions are kept`, {
         timeout: 120_000,
       }, async () => {

@@ -18,7 +18,7 @@ import { repairOn } from "../../src/offline/repair.ts";
 import { once, python, readByPage } from "../format/both-readers.ts";
 import { type CliResult, runCli } from "../support/cli.ts";
 import { openFolder } from "../support/data-folder.ts";
-import { isLong } from "../support/long.ts";
+import { isLong, longTest } from "../support/long.ts";
 import { startNode } from "../support/node-process.ts";
 import { payloadOf, streamsOf } from "../support/streams.ts";
 import { type Corruption, corruptions } from "./corruptions.ts";
@@ -108,7 +108,7 @@ function keptOf({ lost }: { lost?: { firstOffset: number } }): number {
 const ofSegments = corruptions.filter(({ name }) => !/journal|id file/.test(name));
 
 describe("a corrupt stream is kept up to the corruption", () => {
-  for (const { name, corrupt } of ofSegments.filter((_, at) => isLong || at % 2 === 0)) {
+  for (const { name, corrupt } of ofSegments.filter((_, at) => isLong || at % 5 === 0)) {
     test(name, { timeout }, async () => {
       const folder = await cleanly();
       const data = copied(folder.data);
@@ -134,7 +134,7 @@ describe("a corrupt stream is kept up to the corruption", () => {
     });
   }
 
-  test("its first batch: nothing is kept, and the stream starts again empty", { timeout }, async () => {
+  longTest("its first batch: nothing is kept, and the stream starts again empty", { timeout }, async () => {
     const folder = await cleanly();
     const data = copied(folder.data);
     const [first = ""] = segmentsOf(data, folder.large);
@@ -239,19 +239,23 @@ describe("a corrupt journal", () => {
     assert.deepEqual([status, errors], [0, []]);
   });
 
-  test("that lost the creation of a stream leaves it empty, and the node creates it again", { timeout }, async () => {
-    const folder = await cleanly();
-    const data = copied(folder.data);
-    const made = framesIn(data, "journal/0").find(({ position }) => hasRecord(data, position, 2, folder.small));
-    assert.ok(made);
-    flip(data, "journal/0", made.position + 70);
-    assert.match(
-      (await repair(data)).stdout.toString(),
-      /stream "small" \(id \d+\): will be empty when the node starts/,
-    );
-    assert.equal((await repair(data, "--accept-loss")).code, 0);
-    await assertServed(data, largeRecords, 0);
-  });
+  longTest(
+    "that lost the creation of a stream leaves it empty, and the node creates it again",
+    { timeout },
+    async () => {
+      const folder = await cleanly();
+      const data = copied(folder.data);
+      const made = framesIn(data, "journal/0").find(({ position }) => hasRecord(data, position, 2, folder.small));
+      assert.ok(made);
+      flip(data, "journal/0", made.position + 70);
+      assert.match(
+        (await repair(data)).stdout.toString(),
+        /stream "small" \(id \d+\): will be empty when the node starts/,
+      );
+      assert.equal((await repair(data, "--accept-loss")).code, 0);
+      await assertServed(data, largeRecords, 0);
+    },
+  );
 });
 
 /** Whether the frame at a position has a record of kind `made` (2) or `gone` (13) for a group. */
@@ -328,7 +332,7 @@ describe("a catalogue that lost batches is rebuilt from the remaining streams", 
     await assertCatalogue(data, folder.large);
   });
 
-  test("if it is corrupt in a segment, and the journal is intact", { ...python, timeout }, async () => {
+  longTest("if it is corrupt in a segment, and the journal is intact", { ...python, timeout }, async () => {
     const folder = await cleanly();
     const data = copied(folder.data);
     await moveToSegments(data);
@@ -343,7 +347,7 @@ describe("a catalogue that lost batches is rebuilt from the remaining streams", 
     await assertCatalogue(data, folder.large);
   });
 
-  test("if its first batch is corrupt, and if the whole journal is gone", { timeout }, async () => {
+  longTest("if its first batch is corrupt, and if the whole journal is gone", { timeout }, async () => {
     const folder = await cleanly();
     const first = copied(folder.data);
     await moveToSegments(first);
@@ -568,7 +572,7 @@ describe("repair", () => {
       small: 5,
     },
   ];
-  for (const { name, corrupt, flags, large, small, steps: stepsMin = 20 } of isLong ? kinds : kinds.slice(1, 4)) {
+  for (const { name, corrupt, flags, large, small, steps: stepsMin = 20 } of isLong ? kinds : kinds.slice(1, 3)) {
     test(`${name}, killed at any of its steps, is run again`, { timeout: 400_000 }, async () => {
       const folder = await killed();
       const corrupted = copied(folder.data);

@@ -10,6 +10,7 @@ import { filesIn } from "../support/backups.ts";
 import { startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { JsonRpcs } from "../support/fork-cases.ts";
+import { longTest } from "../support/long.ts";
 import { startNode } from "../support/node-process.ts";
 import { needsRelease, thirdReleasedCommit } from "../support/released.ts";
 import { releasedProgram } from "../support/released-program.ts";
@@ -100,7 +101,7 @@ test("a fold drops lost records if a restored stream is trimmed exactly to its p
 
 const archive = temporaryFolder();
 
-test("a fold drops lost records if a restored stream is evicted exactly to its position", { timeout }, () =>
+longTest("a fold drops lost records if a restored stream is evicted exactly to its position", { timeout }, () =>
   restoredUnderFolds(archiveArgs(archive), async ({ stream, folds, rpcs, restart }) => {
     const settings = { segmentMaxBytes: 1 << 20, localRetentionBytes: 1 << 20 };
     await rpcs.call("StreamService/UpdateStream", { name: "s", settings });
@@ -133,7 +134,7 @@ test("a fold fails if corruption hides whether its records were lost", { timeout
   }),
 );
 
-test("a fold replays at a node without snapshots", { timeout, ...needsRelease(thirdReleasedCommit) }, async () => {
+longTest("a fold replays at a node without snapshots", { timeout, ...needsRelease(thirdReleasedCommit) }, async () => {
   const node = await startNode({
     data: temporaryFolder(),
     program: releasedProgram(thirdReleasedCommit),

@@ -13,6 +13,7 @@ import { createGrpcWebTransport } from "@connectrpc/connect-web";
 import { connect, text } from "../../src/client/index.ts";
 import { LogService } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { isLong } from "../support/long.ts";
 import { ServerProcess } from "../support/node-process.ts";
 import { hasDeno } from "../support/runtimes.ts";
 import { unless } from "../support/skip.ts";
@@ -48,6 +49,7 @@ const runtimes = {
 };
 
 for (const [runtime, command] of Object.entries(runtimes)) {
+  if (runtime === "deno" && !isLong) continue;
   describe(`on ${runtime}`, unless(runtime !== "deno" || hasDeno, "Deno is not installed"), () => {
     let server: ServerProcess;
     let url: string;

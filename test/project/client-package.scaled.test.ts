@@ -8,6 +8,7 @@ import { fileURLToPath } from "node:url";
 import { runStep } from "../deploy/support/workflow.ts";
 import { install, run } from "../support/commands.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { longTest } from "../support/long.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { hasDeno } from "../support/runtimes.ts";
 import { needs, unless } from "../support/skip.ts";
@@ -118,10 +119,15 @@ const typedProgram = `
   // @ts-expect-error A name is a string.
   export const name: AppendRequest["stream"] = 1;`;
 
-test("has types for nodenext, bundler and commonjs, which need neither skipLibCheck nor @types/node", slow, () => {
-  for (const file of ["user.mts", "user.cts", "user.ts"]) fs.writeFileSync(path.join(app, file), typedProgram);
-  const flags = ["--noEmit", "--strict", "--target", "es2022"];
+const flags = ["--noEmit", "--strict", "--target", "es2022"];
+
+test("has types for nodenext, which need neither skipLibCheck nor @types/node", slow, () => {
+  for (const file of ["user.mts", "user.cts"]) fs.writeFileSync(path.join(app, file), typedProgram);
   run(app, tool("tsc"), ...flags, "--module", "nodenext", "user.mts", "user.cts");
+});
+
+longTest("has such types for bundler and commonjs, too", slow, () => {
+  fs.writeFileSync(path.join(app, "user.ts"), typedProgram);
   run(app, tool("tsc"), ...flags, "--module", "esnext", "--moduleResolution", "bundler", "user.ts");
   // TypeScript 5 is the last version in which commonjs ignores the `exports` of a package.
   const older = install(path.join(folder, "typescript-5"), `typescript@${olderTypeScript}`);

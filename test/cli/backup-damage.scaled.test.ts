@@ -6,6 +6,7 @@ import { before, test } from "node:test";
 import { connect, type Tailrace, text } from "../../src/client/index.ts";
 import { backUp, backupScene, filesIn, fill, flipBit, namesOf, run, runOk, valuesOf } from "../support/backups.ts";
 import { startCli } from "../support/cli.ts";
+import { longTest } from "../support/long.ts";
 import type { NodeProcess } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
 
@@ -80,7 +81,7 @@ test("--salvage prints every intact record that a restore loses", async () => {
   assert.match((await run("", ["restore", location, newPath(), "--accept-loss"])).stderr, /--salvage/);
 });
 
-test("a file that can't be read counts as damage of that file alone", async () => {
+longTest("a file that can't be read counts as damage of that file alone", {}, async () => {
   const { location, piece } = copyOfPlace();
   for (const name of ["small", "large"]) fs.rmSync(piece(name, 0));
   fs.mkdirSync(piece("small", 0));
@@ -129,7 +130,7 @@ test("the next backup replaces what a check has found damaged, which repairs the
   assert.equal((await backUp(node, location)).copiedBytes, 0);
 });
 
-test("a backup repairs a small piece that only earlier backups use", async () => {
+longTest("a backup repairs a small piece that only earlier backups use", {}, async () => {
   const [own, location] = [await start(), newPath()];
   const client = connect(own.url);
   await fill(client, "s", 1);
@@ -144,7 +145,7 @@ test("a backup repairs a small piece that only earlier backups use", async () =>
   assert.equal(await check(first.name), 0);
 });
 
-test("a backup replaces a damaged copy of the catalogue without a check", async () => {
+longTest("a backup replaces a damaged copy of the catalogue without a check", {}, async () => {
   const { location, piece } = copyOfPlace();
   flipBit(piece("_meta", 0));
   await backUp(node, location);

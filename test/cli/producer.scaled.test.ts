@@ -5,6 +5,7 @@ import * as path from "node:path";
 import { after, before, describe, test } from "node:test";
 import { present } from "../../src/base/assert.ts";
 import { runCli, startCli } from "../support/cli.ts";
+import { isLong, longTest, variantsOf } from "../support/long.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { chooseSeed, seeded } from "../support/seeded.ts";
 import { until } from "../support/until.ts";
@@ -224,7 +225,7 @@ describe("the server", () => {
     }
   });
 
-  test("is gone, and SIGTERM ends the client while it reconnects", { timeout }, async () => {
+  longTest("is gone, and SIGTERM ends the client while it reconnects", { timeout }, async () => {
     const victim = await startNode({ data: path.join(folder, "stopped") });
     const client = startCli(victim.url, ["append", "s", "--producer", "p", "--retries", "1000"]);
     await client.write(linesOf(4, 4_000));
@@ -265,6 +266,7 @@ describe("an input that has grown", () => {
     "from nothing": ["", "a\n", "a\nb\n"].map(grownFrom(Buffer.alloc(0))),
   };
   for (const [number, [name, runs]] of Object.entries(inputs).entries()) {
+    if (!isLong && number % 3 !== 0) continue;
     test(`${name}: each run appends what is new`, { timeout }, async () => {
       const stream = `grown/${number}`;
       for (const [run_, bytes] of runs.entries()) {
@@ -277,7 +279,7 @@ describe("an input that has grown", () => {
     });
   }
 
-  test("counts the existing records, and reports the offsets of new lines", { timeout }, async () => {
+  longTest("counts the existing records, and reports the offsets of new lines", { timeout }, async () => {
     const args = ["append", "grown/told", "--producer", "p"];
     await run([...args, file("told.log", "a\nb\n")]);
     await run([...args, file("told.log", "a\nb\nc\n")]);
@@ -287,7 +289,7 @@ describe("an input that has grown", () => {
     assert.match(stderr, /told\.log, line 5 exceeds/);
   });
 
-  test("in the last of several files", { timeout }, async () => {
+  longTest("in the last of several files", { timeout }, async () => {
     const args = ["append", "grown/files", "--producer", "p"];
     const rotated = file("f.log.1", "a\nb");
     await run([...args, rotated, file("f.log", "c\n")]);
@@ -312,7 +314,7 @@ describe("an input that has grown", () => {
     assert.equal(await recordsOf("grown/trimmed"), 10_005);
   });
 
-  test("after the previous run was killed", { timeout }, async () => {
+  longTest("after the previous run was killed", { timeout }, async () => {
     const args = ["append", "grown/killed", "--producer", "p"];
     await run(args, small);
     const client = startCli(url(), args);
@@ -339,7 +341,7 @@ describe("another input of the same producer", () => {
     { name: "that is empty, like a rotated file,", bytes: Buffer.alloc(0) },
     { name: "with all new lines, like a rotated file,", bytes: linesOf(6, 3_000) },
   ];
-  for (const [number, { name, bytes }] of otherwise.entries()) {
+  for (const [number, { name, bytes }] of variantsOf(otherwise).entries()) {
     test(`one ${name} is rejected, and nothing of it is appended`, { timeout }, async () => {
       const args = ["append", `other/${number}`, "--producer", "p"];
       assert.equal((await run([...args, file("begin", begin)])).code, 0);
@@ -353,7 +355,7 @@ describe("another input of the same producer", () => {
     });
   }
 
-  test("with two changes: the message doesn't claim that the line it names is the first", { timeout }, async () => {
+  longTest("with two changes: the message doesn't claim that the line it names is the first", { timeout }, async () => {
     const args = ["append", "other/twice", "--producer", "p"];
     const lines = Array.from({ length: 10_005 }, () => "a\n");
     assert.equal((await run(args, Buffer.from(lines.join("")))).code, 0);
@@ -405,7 +407,7 @@ describe("an input that is cut short", () => {
     assert.ok((await content("short/stopped")).equals(whole));
   });
 
-  test("the lines before an overlong line are appended, and the rest once it is split", { timeout }, async () => {
+  longTest("the lines before an overlong line are appended, and the rest once it is split", { timeout }, async () => {
     const args = ["append", "short/long", "--producer", "p"];
     const { code, stderr } = await run(args, Buffer.from(`a\nb\n${"x".repeat(2 << 20)}\nc\n`));
     assert.equal(code, 1);
@@ -438,17 +440,21 @@ describe("conditions", () => {
     assert.equal(await recordsOf("expected"), 5_002);
   });
 
-  test("--expected-offset 0: an input can grow, and is rejected if the stream does not know the producer", {
-    timeout,
-  }, async () => {
-    const append = (producer: string, text: string) =>
-      run(["append", "expected/0", "--expected-offset", "0", "--producer", producer], Buffer.from(text));
-    for (const text of ["a\n", "a\nb\nc", "a\nb\nc\nd\n"]) assert.equal((await append("p", text)).code, 0);
-    const { code, stderr } = await append("forgotten", "a\nb\nc\nd\n");
-    assert.equal(code, 1);
-    assert.match(stderr, /at offset 0: the next offset is 4\. .* Nothing was appended\.\n$/);
-    assert.equal((await content("expected/0")).toString(), "a\nb\nc\nd\n");
-  });
+  longTest(
+    "--expected-offset 0: an input can grow, and is rejected if the stream does not know the producer",
+    {
+      timeout,
+    },
+    async () => {
+      const append = (producer: string, text: string) =>
+        run(["append", "expected/0", "--expected-offset", "0", "--producer", producer], Buffer.from(text));
+      for (const text of ["a\n", "a\nb\nc", "a\nb\nc\nd\n"]) assert.equal((await append("p", text)).code, 0);
+      const { code, stderr } = await append("forgotten", "a\nb\nc\nd\n");
+      assert.equal(code, 1);
+      assert.match(stderr, /at offset 0: the next offset is 4\. .* Nothing was appended\.\n$/);
+      assert.equal((await content("expected/0")).toString(), "a\nb\nc\nd\n");
+    },
+  );
 
   test("a fence lets one writer through, until another takes over or it is cleared", { timeout }, async () => {
     const append = (text: string, ...more: string[]) => run(["append", "fenced", ...more], Buffer.from(`${text}\n`));

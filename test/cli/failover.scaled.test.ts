@@ -9,6 +9,7 @@ import { TestAuthority } from "../support/certificates.ts";
 import { runCli, startCli } from "../support/cli.ts";
 import { type Cluster, startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { longTest, variantsOf } from "../support/long.ts";
 import { cliCommand, ServerProcess } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
 
@@ -96,7 +97,7 @@ test("commands for diagnosis skip an empty node that can't authorize callers yet
   }
 });
 
-for (const what of ["closes", "hangs"]) {
+for (const what of variantsOf(["closes", "hangs"])) {
   test(`top goes on without an alarm when its only address ${what}`, { timeout }, async () => {
     const sockets: net.Socket[] = [];
     const tunnel = net.createServer((socket) => {
@@ -128,19 +129,23 @@ for (const what of ["closes", "hangs"]) {
   });
 }
 
-test("top goes on without an alarm when its node is paused, and has another name in the cluster", {
-  timeout,
-}, async () => {
-  const top = startCli(`${urls[0]}`.replace("127.0.0.1", "localhost"), ["top", "--json", "--interval", "200ms"]);
-  const updates = () => top.stdout().split("\n").length - 1;
-  await until(() => updates() > 3);
-  cluster.node(0).pause();
-  const seen = updates();
-  await until(() => updates() > seen + 1).finally(() => cluster.node(0).resume());
-  top.kill("SIGINT");
-  assert.equal((await top.ended).stderr, "");
-  await cluster.ready();
-});
+longTest(
+  "top goes on without an alarm when its node is paused, and has another name in the cluster",
+  {
+    timeout,
+  },
+  async () => {
+    const top = startCli(`${urls[0]}`.replace("127.0.0.1", "localhost"), ["top", "--json", "--interval", "200ms"]);
+    const updates = () => top.stdout().split("\n").length - 1;
+    await until(() => updates() > 3);
+    cluster.node(0).pause();
+    const seen = updates();
+    await until(() => updates() > seen + 1).finally(() => cluster.node(0).resume());
+    top.kill("SIGINT");
+    assert.equal((await top.ended).stderr, "");
+    await cluster.ready();
+  },
+);
 
 test("tail, read --follow and append --producer go on when their only address dies", { timeout }, async () => {
   const [first = "", ...others] = urls;

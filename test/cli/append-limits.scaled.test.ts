@@ -4,6 +4,7 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { describe, test } from "node:test";
 import { runCli } from "../support/cli.ts";
+import { longTest } from "../support/long.ts";
 import { startNode } from "../support/node-process.ts";
 import { restartingNode, temporaryFolder } from "./support.ts";
 
@@ -38,7 +39,7 @@ describe("a stream with a low batch_max_bytes", () => {
     assert.ok((await run(["read", "plain"])) === input);
   });
 
-  test("a producer resumes its growing input, while the limit falls and rises", { timeout }, async () => {
+  longTest("a producer resumes its growing input, while the limit falls and rises", { timeout }, async () => {
     const whole = linesOf(30_000);
     const append = ["append", "growing", "--producer", "p", "--key-field", "id", "--quiet"];
     const steps = [

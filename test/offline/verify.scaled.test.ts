@@ -6,6 +6,7 @@ import { describe, test } from "node:test";
 import { connectTo } from "../../src/cli/common/connection.ts";
 import { once } from "../format/both-readers.ts";
 import { runCli } from "../support/cli.ts";
+import { isLong } from "../support/long.ts";
 import { startNode } from "../support/node-process.ts";
 import { corruptions, type Lost } from "./corruptions.ts";
 import { copied, fingerprint, flip, framesIn, nowhere, place, segmentsOf, stoppedFolder, sumOf } from "./folders.ts";
@@ -70,7 +71,7 @@ describe("verify finds a healthy folder intact and leaves it unchanged", () => {
 });
 
 describe("verify reports corruption", () => {
-  for (const { name, corrupt, says } of corruptions) {
+  for (const { name, corrupt, says } of corruptions.filter((_, at) => isLong || at % 2 === 0)) {
     test(name, { timeout }, async () => {
       const folder = await cleanly();
       const data = copied(folder.data);

@@ -4,6 +4,7 @@ import { before, test } from "node:test";
 import { connect, text } from "../../src/client/index.ts";
 import { backUp, backupScene, run, runOk } from "../support/backups.ts";
 import { startCli } from "../support/cli.ts";
+import { variantsOf } from "../support/long.ts";
 import { MemoryBucket } from "../support/memory-bucket.ts";
 
 const { newPath, start, restored } = backupScene();
@@ -47,7 +48,7 @@ test("a backup can be restored although --keep has removed its reused pieces whi
   assert.equal([...bucket.objects.keys()].filter((key) => key.startsWith("backups/")).length, 2);
 });
 
-for (const step of [/^PUT removing\/|^DELETE logs\//, /^DELETE backups\//, /^DELETE logs\//]) {
+for (const step of variantsOf([/^PUT removing\/|^DELETE logs\//, /^DELETE backups\//, /^DELETE logs\//])) {
   test(`a backup can be restored although --keep was paused at ${step.source} while it ran`, async () => {
     const { bucket, backup, assertIntact } = await bucketWithOldBackup();
     const held = bucket.hold(step);

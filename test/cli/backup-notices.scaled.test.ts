@@ -5,6 +5,7 @@ import * as fs from "node:fs";
 import { test } from "node:test";
 import { connect, text } from "../../src/client/index.ts";
 import { backUp, backupScene, fill, namesOf, run, runOk, valuesOf } from "../support/backups.ts";
+import { longTest } from "../support/long.ts";
 import { startNode } from "../support/node-process.ts";
 import { needsRelease, releasedCommit, secondReleasedCommit } from "../support/released.ts";
 import { releasedProgram } from "../support/released-program.ts";
@@ -88,7 +89,7 @@ test("--metrics-file has the time of the last success, and 0 before the first", 
   assert.equal(await timeAfter(4, "--streams", "none"), timeS);
 });
 
-test("a backup of a node of version 0.1.0 says what to do", needsReleased, async () => {
+longTest("a backup of a node of version 0.1.0 says what to do", needsReleased, async () => {
   const node = await startNode({ data: newPath(), program: releasedProgram(releasedCommit) });
   running.push(node);
   const { code, stderr } = await run(node.url, ["backup", newPath()]);
@@ -96,7 +97,7 @@ test("a backup of a node of version 0.1.0 says what to do", needsReleased, async
   assert.match(stderr, /version 0\.1\.0, which has no backups.*Upgrade all nodes.*copy its folder/);
 });
 
-test("this version and the second release restore and extend each other's backups", needsReleased, async () => {
+longTest("this version and the second release restore and extend each other's backups", needsReleased, async () => {
   const program = releasedProgram(secondReleasedCommit);
   const [node, location, data] = [await startNode({ data: newPath(), program }), newPath(), newPath()];
   running.push(node);
@@ -121,7 +122,7 @@ test("this version and the second release restore and extend each other's backup
   assert.match((await run("", ["restore", location, "--check"], program)).stderr, /written by a newer version/);
 });
 
-test("the pieces of 16 MiB that the second release has written are not copied again", needsReleased, async () => {
+longTest("the pieces of 16 MiB that the second release has written are not copied again", needsReleased, async () => {
   const [node, location] = [await start(), newPath()];
   const stream = connect(node.url).stream("s");
   for (let i = 0; i < 34; i++) await stream.append(new Uint8Array(1 << 19));
@@ -131,7 +132,7 @@ test("the pieces of 16 MiB that the second release has written are not copied ag
   await runOk("", ["restore", location, "--check"]);
 });
 
-test("restore pauses idle lifetimes, and --no-lifetimes removes them", async () => {
+longTest("restore pauses idle lifetimes, and --no-lifetimes removes them", {}, async () => {
   const [node, location] = [await start(), newPath()];
   await using client = connect(node.url);
   await client.stream("used", { codec: text, idleTtlMs: 600_000 }).append("a");

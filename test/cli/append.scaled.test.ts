@@ -6,6 +6,7 @@ import * as path from "node:path";
 import { after, before, describe, test } from "node:test";
 import { present } from "../../src/base/assert.ts";
 import { type CliRun, runCli, startCli } from "../support/cli.ts";
+import { longTest, variantsOf } from "../support/long.ts";
 import { cliCommand, type NodeProcess, startNode } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
@@ -165,7 +166,7 @@ describe("inputs", () => {
     assert.equal((await runCli(url(), ["read", "input/utf16"])).code, 4);
   });
 
-  test("20 MB come back as the same bytes, and the rate is reported", { timeout }, async () => {
+  longTest("20 MB come back as the same bytes, and the rate is reported", { timeout }, async () => {
     const line = (number: number) => `${number} ${"x".repeat(number % 190)}\n`;
     const bytes = Buffer.from(Array.from({ length: 200_000 }, (_, number) => line(number)).join(""));
     const { code, stdout, stderr } = await runCli(url(), ["append", "input/big", file("big", bytes)]);
@@ -317,7 +318,7 @@ describe("interrupted", () => {
   });
 });
 
-for (const args of [[], ["--producer", "000102030405060708090a0b0c0d0e0f"]]) {
+for (const args of variantsOf<string[]>([[], ["--producer", "000102030405060708090a0b0c0d0e0f"]])) {
   test(`${args[0] ?? "without a producer"}: a rate limit slows the command down`, { timeout }, async () => {
     const data = path.join(folder, `slow${args.length}`);
     const limited = await startNode({ data, args: ["--client-appends-max-bytes-per-s", "500000"] });

@@ -11,6 +11,7 @@ import { systemHash } from "../../src/host/hash.ts";
 import { writeBatchHeader } from "../../src/log/format/batch-writer.ts";
 import { BatchKind } from "../../src/model/batch.ts";
 import { DataFolderError } from "../../src/model/disk-errors.ts";
+import { isLong } from "../support/long.ts";
 import { seeded } from "../support/seeded.ts";
 import { folderPlaces, newestFrame, newestSegment, once, python, readByLog, readByPage } from "./both-readers.ts";
 import { agedFolder, appendMuch, openLogs, openSmall } from "./folder.ts";
@@ -62,7 +63,7 @@ describe("reader.py agrees with recovery when", () => {
       cuts: false,
     },
   ];
-  for (const { name, corrupt, cuts } of cases) {
+  for (const { name, corrupt, cuts } of isLong ? cases : cases.slice(0, 3)) {
     test(name, { ...python, timeout: 120_000 }, async () => {
       const folder = copied(await killed());
       corrupt(folder);

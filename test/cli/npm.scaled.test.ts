@@ -5,6 +5,7 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
+import { variantsOf } from "../support/long.ts";
 import { cliCommand, ServerProcess } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
@@ -24,7 +25,7 @@ async function started(command: readonly string[]): Promise<ServerProcess> {
   return npm;
 }
 
-for (const signal of ["SIGTERM", "SIGINT"] as const) {
+for (const signal of variantsOf(["SIGTERM", "SIGINT"] as const)) {
   test(`npm start: ${signal} to npm stops the node, and npm waits for it`, { timeout }, async () => {
     const npm = await started(npmStart(signal));
     assert.equal(await npm.end(signal), 0);

@@ -17,6 +17,7 @@ import { repairOn } from "../../src/offline/repair.ts";
 import { once } from "../format/both-readers.ts";
 import { runCli } from "../support/cli.ts";
 import { smallLog } from "../support/data-folder.ts";
+import { variantsOf } from "../support/long.ts";
 import { payloadOf, streamsOf } from "../support/streams.ts";
 import { batchesIn, copied, flip, headerBytes, nowhere, place, segmentsOf } from "./folders.ts";
 
@@ -75,7 +76,7 @@ function flipped(batch: number, at: number): Corrupt {
 }
 
 describe("a bad batch before a later segment is corruption, even above the flushed position", () => {
-  for (const { name, segment, corrupt } of corruptions) {
+  for (const { name, segment, corrupt } of variantsOf(corruptions)) {
     test(name, { timeout: 60_000 }, async () => {
       const { data: whole, id } = await killed();
       const data = copied(whole);

@@ -8,6 +8,7 @@ import * as path from "node:path";
 import { describe, test } from "node:test";
 import { once } from "../format/both-readers.ts";
 import { runCli } from "../support/cli.ts";
+import { variantsOf } from "../support/long.ts";
 import { copied, fingerprint, flip, largeRecords, nowhere, segmentsOf, stoppedFolder, swap } from "./folders.ts";
 
 const timeout = 120_000;
@@ -104,7 +105,9 @@ for (const [when, make] of Object.entries(stopped)) {
   // The kind of stop changes only what the journal knows of the last segment.
   const chosen = when === "after a kill" ? cases : cases.filter(({ name }) => /cycle|last segment/.test(name));
   describe(`misplaced segments are reported and renamed ${when}`, () => {
-    for (const { name, misplace, renames, kept = largeRecords, lost = 0, hasQuarantine = false } of chosen) {
+    for (const { name, misplace, renames, kept = largeRecords, lost = 0, hasQuarantine = false } of variantsOf(
+      chosen,
+    )) {
       test(name, { timeout }, async () => {
         const folder = await make();
         const data = copied(folder.data);

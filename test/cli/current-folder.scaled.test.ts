@@ -5,6 +5,7 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
+import { variantsOf } from "../support/long.ts";
 import { until } from "../support/until.ts";
 import { temporaryFolder } from "./support.ts";
 
@@ -30,7 +31,7 @@ const cases = [
 ];
 
 describe("a node ignores .env and bunfig.toml of the current folder", () => {
-  for (const { command, ready } of cases) {
+  for (const { command, ready } of variantsOf(cases)) {
     test(`when started by ${command.slice(0, 3).join(" ")}`, { timeout }, async () => {
       const [program = "", ...args] = command;
       const bin = path.join(root, "node_modules", ".bin");

@@ -23,6 +23,7 @@ import {
   valuesOf,
 } from "../support/backups.ts";
 import { startCli } from "../support/cli.ts";
+import { longTest } from "../support/long.ts";
 import { MemoryBucket } from "../support/memory-bucket.ts";
 import { needsRelease, secondReleasedCommit } from "../support/released.ts";
 import { releasedProgram } from "../support/released-program.ts";
@@ -72,20 +73,24 @@ function makeOld(file: string): void {
   fs.utimesSync(file, time, time);
 }
 
-test("a restored node checks a position at the end of a closed stream that no eviction has reached", async () => {
-  const { archive, node, streams } = await original();
-  await streams.updateStream({ name: "s", settings: { localRetentionBytes: 1n << 30n } });
-  const records = [{ value: new Uint8Array(600_000) }];
-  const { digest, nextOffset = 0n } = await node.client.services.log.append({ stream: "s", records, close: true });
-  await until(async () => (await streams.getStream({ name: "s" })).stream?.archive?.endOffset === nextOffset);
-  await backUp(node, archive);
-  const { services } = (await restoredAt(archive, archive)).client;
-  assert.equal((await services.streams.getStream({ name: "s" })).stream?.archive?.localStart, nextOffset);
-  const read = (previousDigest: Uint8Array) =>
-    services.log.read({ stream: "s", start: { at: { case: "offset", value: nextOffset } }, previousDigest });
-  assert.equal((await read(digest)).unchecked, undefined);
-  await assert.rejects(read(new Uint8Array(32)), /different record/);
-});
+longTest(
+  "a restored node checks a position at the end of a closed stream that no eviction has reached",
+  {},
+  async () => {
+    const { archive, node, streams } = await original();
+    await streams.updateStream({ name: "s", settings: { localRetentionBytes: 1n << 30n } });
+    const records = [{ value: new Uint8Array(600_000) }];
+    const { digest, nextOffset = 0n } = await node.client.services.log.append({ stream: "s", records, close: true });
+    await until(async () => (await streams.getStream({ name: "s" })).stream?.archive?.endOffset === nextOffset);
+    await backUp(node, archive);
+    const { services } = (await restoredAt(archive, archive)).client;
+    assert.equal((await services.streams.getStream({ name: "s" })).stream?.archive?.localStart, nextOffset);
+    const read = (previousDigest: Uint8Array) =>
+      services.log.read({ stream: "s", start: { at: { case: "offset", value: nextOffset } }, previousDigest });
+    assert.equal((await read(digest)).unchecked, undefined);
+    await assert.rejects(read(new Uint8Array(32)), /different record/);
+  },
+);
 
 test("a restored node reads its whole history at once, from the archive or from a backup's copy of it", async () => {
   const { archive, node, values } = await original();
@@ -170,7 +175,7 @@ test("a hold keeps trimmed and deleted records restorable, until --keep removes 
   await until(() => piecesIn(archive).join() === pieces[2]);
 });
 
-test("a backup that a signal stops releases its hold, unless its manifest is written", async () => {
+longTest("a backup that a signal stops releases its hold, unless its manifest is written", {}, async () => {
   const { node } = await original();
   const bucket = await MemoryBucket.start();
   const namesIn = (folder: string) => [...bucket.objects.keys()].filter((key) => key.startsWith(folder));
@@ -241,7 +246,7 @@ test("--keep prunes a copy of the archive, but not the archive itself, nor a cop
   assert.deepEqual([archive, copy, adopted].map(piecesIn), [pieces, [pieces[1], pieces[4], pieces[5]], pieces]);
 });
 
-test("the second release removes nothing at the archive's location", needsRelease(), async () => {
+longTest("the second release removes nothing at the archive's location", needsRelease(), async () => {
   const program = releasedProgram(secondReleasedCommit);
   const { archive, node } = await original();
   const [other, pieces] = [await start(), piecesIn(archive)];
@@ -255,28 +260,32 @@ test("the second release removes nothing at the archive's location", needsReleas
   assert.deepEqual(piecesIn(archive), pieces);
 });
 
-test("a backup beside --keep gets all its archived objects, although they are trimmed before it holds them", async () => {
-  const { node, streams } = await original();
-  const bucket = await MemoryBucket.start();
-  const backup = async (...args: string[]) =>
-    JSON.parse(await runOk(node.url, ["backup", bucket.place, "--json", ...args], bucket.program()));
-  await backup();
-  const holding = bucket.hold(/^PUT archive\/holds\//);
-  const slow = backup();
-  const releaseHold = await holding;
-  await streams.trimStream({ name: "s", logStart: 5n });
-  await until(async () => ((await streams.getStream({ name: "s" })).stream?.archive?.bytes ?? 0n) < 3n << 20n);
-  const removing = bucket.hold(/^DELETE archive\/\d/);
-  const pruning = backup("--keep", "1");
-  const releaseRemoval = await removing;
-  releaseHold();
-  const { name } = await slow;
-  releaseRemoval();
-  const names = [name, (await pruning).name].sort();
-  for (const each of names) await runOk("", ["restore", bucket.place, "--check", "--backup", each], bucket.program());
-  const holds = [...bucket.objects.keys()].flatMap((key) => /^archive\/holds\/(.*)/.exec(key)?.[1] ?? []);
-  assert.deepEqual(holds.sort(), names);
-});
+longTest(
+  "a backup beside --keep gets all its archived objects, although they are trimmed before it holds them",
+  {},
+  async () => {
+    const { node, streams } = await original();
+    const bucket = await MemoryBucket.start();
+    const backup = async (...args: string[]) =>
+      JSON.parse(await runOk(node.url, ["backup", bucket.place, "--json", ...args], bucket.program()));
+    await backup();
+    const holding = bucket.hold(/^PUT archive\/holds\//);
+    const slow = backup();
+    const releaseHold = await holding;
+    await streams.trimStream({ name: "s", logStart: 5n });
+    await until(async () => ((await streams.getStream({ name: "s" })).stream?.archive?.bytes ?? 0n) < 3n << 20n);
+    const removing = bucket.hold(/^DELETE archive\/\d/);
+    const pruning = backup("--keep", "1");
+    const releaseRemoval = await removing;
+    releaseHold();
+    const { name } = await slow;
+    releaseRemoval();
+    const names = [name, (await pruning).name].sort();
+    for (const each of names) await runOk("", ["restore", bucket.place, "--check", "--backup", each], bucket.program());
+    const holds = [...bucket.objects.keys()].flatMap((key) => /^archive\/holds\/(.*)/.exec(key)?.[1] ?? []);
+    assert.deepEqual(holds.sort(), names);
+  },
+);
 
 test("a backup doesn't share objects that a running sweep may delete", async () => {
   const { archive, node } = await original();
@@ -318,7 +327,7 @@ test("a place with another archive, or with objects but no owner, is rejected", 
   assert.deepEqual(holdsIn(archive), []);
 });
 
-test("damage of archived objects is reported, salvaged, and repaired by the next backup", async () => {
+longTest("damage of archived objects is reported, salvaged, and repaired by the next backup", {}, async () => {
   const { node, values } = await original();
   const place = newPath();
   await backUp(node, place);
@@ -338,7 +347,7 @@ test("damage of archived objects is reported, salvaged, and repaired by the next
   assert.deepEqual(await valuesOf(copy.client, "s"), values);
 });
 
-test("a restore that loses the end of a log and the catalogue keeps the archived records", async () => {
+longTest("a restore that loses the end of a log and the catalogue keeps the archived records", {}, async () => {
   const { archive, node, values } = await original();
   const place = newPath();
   await backUp(node, place);
@@ -375,7 +384,7 @@ test("a restore that loses the records after the archived ones reports the gap, 
   assert.deepEqual(records, values.slice(0, 12));
 });
 
-test("restore warns of archived records that expire, and --no-retention keeps them", async () => {
+longTest("restore warns of archived records that expire, and --no-retention keeps them", {}, async () => {
   const archive = newPath();
   const node = await startWithArchive(archive);
   await fillArchived(node.client, "s", 12);

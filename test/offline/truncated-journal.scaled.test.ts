@@ -4,6 +4,7 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { describe, test } from "node:test";
 import { runCli } from "../support/cli.ts";
+import { longTest, variantsOf } from "../support/long.ts";
 import { RestartedNode } from "../support/restarted-node.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
@@ -11,7 +12,7 @@ import { copied, fingerprint, nowhere, oneOfThree, segmentsOf, stoppedFolder } f
 
 const timeout = 120_000;
 
-test("a journal that has only zeros after its first frame deletes nothing", { timeout }, async () => {
+longTest("a journal that has only zeros after its first frame deletes nothing", { timeout }, async () => {
   const node = new RestartedNode();
   await node.start();
   await node.createLarge("large", 8);
@@ -69,12 +70,12 @@ test("the hint to repair quotes a path with a space", { timeout }, async () => {
 });
 
 describe("a truncated journal is reported, and deletes nothing", () => {
-  for (const { where, signal, sizeOf } of [
+  for (const { where, signal, sizeOf } of variantsOf([
     { where: "after its first frame", signal: "SIGTERM", sizeOf: () => 4096 },
     { where: "before the stream was created", signal: "SIGKILL", sizeOf: () => 12_288 },
     { where: "within the last append", signal: "SIGTERM", sizeOf: (lastAt: number) => lastAt },
     { where: "right before the last append", signal: "SIGKILL", sizeOf: (lastAt: number) => lastAt & -4096 },
-  ] as const) {
+  ] as const)) {
     test(`${where}, after ${signal}`, { timeout }, async () => {
       const node = new RestartedNode();
       await node.start();

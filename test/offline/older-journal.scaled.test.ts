@@ -7,12 +7,13 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
 import { runCli } from "../support/cli.ts";
+import { isLong } from "../support/long.ts";
 import { RestartedNode, recordOf } from "../support/restarted-node.ts";
 import { fingerprint, nowhere } from "./folders.ts";
 
 const timeout = 120_000;
 
-for (const { what, signal = "SIGTERM", grow } of [
+const cases = [
   {
     what: "a stream has grown since",
     grow: async (node: RestartedNode) => {
@@ -46,7 +47,10 @@ for (const { what, signal = "SIGTERM", grow } of [
       await node.createLarge("new", 8);
     },
   },
-]) {
+];
+
+// The first two cases are the two ways in which a node detects an older journal.
+for (const { what, signal = "SIGTERM", grow } of isLong ? cases : cases.slice(0, 2)) {
   test(`an older journal is not taken for the newest one: ${what}`, { timeout }, async () => {
     const node = new RestartedNode();
     await node.start();

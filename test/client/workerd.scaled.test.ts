@@ -8,6 +8,7 @@ import { connect, text } from "../../src/client/index.ts";
 import { startTestNode, type TestNode } from "../protocols/support/test-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { type DevCluster, startDev } from "../support/dev-cluster.ts";
+import { variantsOf } from "../support/long.ts";
 import { until } from "../support/until.ts";
 import { bundleWorker, latestCompatibilityDate, startWorker } from "../support/workerd.ts";
 import type { Job } from "./support/edge-worker.ts";
@@ -66,7 +67,7 @@ async function stored(stream: string, url = node.url): Promise<string[]> {
 const numbered = (count: number, prefix = "") => Array.from({ length: count }, (_, at) => `${prefix}${at}`);
 
 // Before October 2024, a promise continued in the request that resolved it, and `fetch` had no cache modes.
-for (const date of [latestCompatibilityDate, "2024-01-01"]) {
+for (const date of variantsOf([latestCompatibilityDate, "2024-01-01"])) {
   describe(`at the compatibility date ${date}`, () => {
     let worker: Awaited<ReturnType<typeof startWorker>>;
     before(async () => {

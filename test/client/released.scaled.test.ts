@@ -6,7 +6,7 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { before, describe, test } from "node:test";
 import { temporaryFolder } from "../support/data-folder.ts";
-import { isLong, longTest } from "../support/long.ts";
+import { isLong } from "../support/long.ts";
 import { startNode } from "../support/node-process.ts";
 import {
   fourthReleasedCommit,
@@ -38,7 +38,7 @@ for (const commit of isLong ? [secondReleasedCommit, fourthReleasedCommit] : [fo
       fs.copyFileSync(path.join(repository, program), path.join(released, program));
     });
 
-    longTest("has no export, option or member that the current client lacks", { timeout: 300_000 }, () => {
+    test("has no export, option or member that the current client lacks", { timeout: 300_000 }, () => {
       const current = entriesOf(repository);
       const exported = [...entriesOf(released)].map(([entry, file], at) => {
         const now = current.get(entry) ?? assert.fail(`the package has lost the entry ${entry}`);

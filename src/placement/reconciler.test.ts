@@ -165,7 +165,7 @@ test("rounds skip an idle group that is in place, until it is stepped or moved",
   await node.followsSecond(1);
   const clock = new ManualClock();
   const creation = { name: "s", startOffset: 0, checkpoint: new Uint8Array(0) };
-  const nodes = node.driver.group(group).voters.map(nodeOf);
+  const nodes = node.driver.group(group)?.voters.map(nodeOf) ?? [];
   const catalogue = catalogueOf([{ id: group, nodes, creation, createdMicros: 0, isDeleting: false }]);
   const reconciler = new Reconciler({
     driver: node.driver,

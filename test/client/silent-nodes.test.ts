@@ -7,6 +7,7 @@ import { pause } from "../../src/client/common/retry.ts";
 import { connect } from "../../src/client/index.ts";
 import { detourKey } from "../../src/client/transport/detour.ts";
 import { AccessService, ClusterContact } from "../../src/wire/gen/tailrace/v1/access_pb.ts";
+import { ClusterService } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { type AppendRequest, LogService } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { until } from "../support/until.ts";
 
@@ -14,8 +15,13 @@ const options = { timeout: 60_000 };
 const producer = { id: new Uint8Array(16).fill(1) };
 const { GOOD, CUT_OFF, PEER_SILENT } = ClusterContact;
 
-/** Appends wait until the test answers them. @param contacts By node. A frozen node answers no probe. */
-function start(contacts: Record<string, ClusterContact | "frozen">, lostProbes = 0) {
+/**
+ * Appends wait until the test answers them, and reads for ever.
+ * @param contacts By node. A frozen node answers no probe.
+ * @param options.listed The nodes that the client discovers. The others are its configured addresses.
+ */
+function start(contacts: Record<string, ClusterContact | "frozen">, { lostProbes = 0, listed = [] as string[] } = {}) {
+  const reads: string[] = [];
   const probed: string[] = [];
   const appends: { node: string; request: AppendRequest; signal: AbortSignal; answer: () => void; fail: () => void }[] =
     [];
@@ -33,7 +39,12 @@ function start(contacts: Record<string, ClusterContact | "frozen">, lostProbes =
           return clusterContact === "frozen" || probed.length <= lostProbes ? hang(signal) : { clusterContact };
         },
       });
+      router.service(ClusterService, { getServers: () => ({}) });
       router.service(LogService, {
+        read(_, { signal }) {
+          reads.push(node);
+          return hang(signal);
+        },
         append: (request, { signal }) =>
           new Promise((resolve, reject) => {
             const fail = () => reject(new ConnectError("reset", Code.Internal));
@@ -46,15 +57,15 @@ function start(contacts: Record<string, ClusterContact | "frozen">, lostProbes =
       });
     });
   async function* resolver() {
-    yield [];
+    yield listed.map((node) => ({ url: `http://${node}` }));
   }
-  const urls = Object.keys(contacts).map((node) => `http://${node}`);
-  const client = connect(urls, { transport, resolver, picker: "configured" });
-  const { log } = client.services;
+  const urls = Object.keys(contacts).flatMap((node) => (listed.includes(node) ? [] : `http://${node}`));
+  const client = connect(urls, { transport, resolver, ...(listed.length === 0 && { picker: "configured" }) });
+  const { log, access } = client.services;
   const tail = async (stream: string, signal = new AbortController().signal) => {
     for await (const _ of log.tail({ streams: [{ stream }] }, { signal }));
   };
-  return { log, tail, probed, appends, [Symbol.asyncDispose]: () => client.close() };
+  return { log, access, tail, probed, appends, reads, [Symbol.asyncDispose]: () => client.close() };
 }
 
 test("only an append with a producer leaves a frozen node, and its first try may still win", options, async () => {
@@ -148,9 +159,9 @@ test("a client leaves a second node sooner if the first has recovered", options,
 });
 
 test("a client keeps probing a load balancer that gives its first probes to the silent node", options, async () => {
-  await using late = start({ balancer: PEER_SILENT }, 5);
+  await using late = start({ balancer: PEER_SILENT }, { lostProbes: 5 });
   // This client counts the same ticks. Its first inquiry ends after six seconds, and the second one succeeds.
-  await using timer = start({ balancer: PEER_SILENT }, 8);
+  await using timer = start({ balancer: PEER_SILENT }, { lostProbes: 8 });
   const calls = [late, timer].map(({ log }) => log.append({ stream: "s", producer }));
   await until(() => late.appends.length > 1);
   assert.ok(timer.probed.length <= 8 && timer.appends.length === 1);
@@ -166,6 +177,31 @@ test("an overdue call is sent to a load balancer again while a node behind it is
   await call;
 });
 
+test("an overdue read is sent to a load balancer twice at once", options, async () => {
+  await using nodes = start({ balancer: PEER_SILENT });
+  const stop = new AbortController();
+  const stopped = assert.rejects(nodes.log.read({ stream: "s" }, { signal: stop.signal }));
+  await until(() => nodes.reads.length > 1);
+  assert.equal(nodes.reads.length % 2, 1);
+  stop.abort();
+  await stopped;
+});
+
+test("a client that has left a node also avoids the load balancer in front of it", options, async () => {
+  await using nodes = start({ balancer: GOOD, a: "frozen", b: GOOD }, { listed: ["a", "b"] });
+  const anyNode = () => nodes.access.getCaller({}).then(() => nodes.probed.at(-1));
+  assert.equal(await anyNode(), "balancer");
+  await until(async () => {
+    const before = nodes.appends.length;
+    const call = nodes.log.append({ stream: `s${before}`, producer });
+    await until(() => nodes.appends.slice(before).some(({ node }) => node !== "a"));
+    for (const { answer } of nodes.appends) answer();
+    await call;
+    return nodes.appends[before]?.node === "a";
+  });
+  assert.equal(await anyNode(), "b");
+});
+
 test("joined appends outlast a slow upload and slow results, but not silence", options, async () => {
   const outcomes = async (bytes: number, pausesMs: readonly number[]) => {
     async function* results(signal: AbortSignal) {
@@ -176,8 +212,8 @@ test("joined appends outlast a slow upload and slow results, but not silence", o
       }
     }
     const node = { stream: async (_: unknown, signal: AbortSignal) => ({ message: results(signal) }) };
-    const join = joinable().get(detourKey);
-    const appends = pausesMs.map(() => join({ node, input: { batch: new Uint8Array(bytes) } }));
+    const join = joinable().get(detourKey) ?? assert.fail();
+    const appends = pausesMs.map(() => join({ node, input: { batch: new Uint8Array(bytes) } } as never));
     return (await Promise.allSettled(appends)).map(({ status }) => status).join();
   };
   assert.deepEqual(

@@ -218,6 +218,9 @@ export class ClusterTransport implements Transport {
           node.isUp = false;
           node.staleUntilMs = Date.now() + staleMs;
           node.avoidUntilMs = Date.now() + avoidMs;
+          if (!node.found || this.#options.picker === "configured") return;
+          // An address that is no node's own may be a load balancer, which still sends calls to the silent node.
+          for (const other of this.#nodes.values()) if (!other.found) other.staleUntilMs = node.avoidUntilMs;
         },
       });
 

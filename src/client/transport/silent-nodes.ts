@@ -69,7 +69,8 @@ interface Wait<Node> {
   lossyMaxMs?: number;
   /** The time that is added after an inquiry has found nothing. */
   readonly extraMs: () => number;
-  readonly move: () => void;
+  /** @param isBalanced Whether the call goes to the same load balancer again. */
+  readonly move: (isBalanced?: boolean) => void;
 }
 
 interface NodeState {
@@ -145,7 +146,12 @@ export class SilentNodes<Node extends ProbedNode> {
           },
         );
       };
-      wait = this.#add({ lateMs: 0, extraMs: () => overdueMs * (2 ** inquiries++ - 1), move });
+      const movePair = (isBalanced?: boolean) => {
+        move();
+        // One of a pair gets past the silent node. Two appends would be joined into one request.
+        if (isBalanced && method === "Read") move();
+      };
+      wait = this.#add({ lateMs: 0, extraMs: () => overdueMs * (2 ** inquiries++ - 1), move: movePair });
       move();
     }).finally(() => {
       this.#waits.delete(wait);
@@ -238,7 +244,7 @@ export class SilentNodes<Node extends ProbedNode> {
       );
       if (wait.lateMs < limitMs) continue;
       if (leftMs < lossyMs / 2 && !state.isInquiring) void this.#inquire(wait.node, state);
-      if (leftMs > 0) wait.move();
+      if (leftMs > 0) wait.move(true);
     }
     if (this.#waits.size > 0) return;
     clearInterval(this.#timer);

@@ -4,17 +4,17 @@
  * @module
  */
 import * as fs from "node:fs";
-import { GroupViews } from "../../../src/placement/group-views.ts";
+import { MetaLeader } from "../../../src/placement/meta-leader.ts";
 
 const trigger = `${process.argv[process.argv.indexOf("--data") + 1]}.starve`;
-const { keep } = GroupViews.prototype;
+const { round } = MetaLeader.prototype;
 
-GroupViews.prototype.keep = function (isHere) {
+MetaLeader.prototype.round = function (members) {
   if (fs.existsSync(trigger)) {
     fs.rmSync(trigger);
     process.kill(process.pid, "SIGSTOP");
   }
-  keep.call(this, isHere);
+  round.call(this, members);
 };
 
 await import("../../../src/cli/main.ts");

@@ -433,10 +433,10 @@ async function answersTo(request: Request, { url, callers, headers = {} }: Calle
   return [{ reason: response.ok ? undefined : body.type.split(":").at(-1), ...answer }];
 }
 
-/** Leaves out what differs from call to call. */
+/** Leaves out what differs from call to call. A node closes the connection if it rejects a body that has yet to arrive. */
 function comparable(value: unknown): unknown {
   const kept = (key: string, part: unknown) => {
-    if (/request-?id|lag-?ms|^date$|^content-length$/i.test(key)) return undefined;
+    if (/request-?id|lag-?ms|^(date|content-length|connection|keep-alive)$/i.test(key)) return undefined;
     return typeof part === "bigint" ? `${part}` : part;
   };
   return JSON.parse(JSON.stringify(value, kept));

@@ -6,7 +6,7 @@ import * as path from "node:path";
 import { after, before, describe, test } from "node:test";
 import { present } from "../../src/base/assert.ts";
 import { type CliRun, runCli, startCli } from "../support/cli.ts";
-import { longTest, variantsOf } from "../support/long.ts";
+import { variantsOf } from "../support/long.ts";
 import { cliCommand, type NodeProcess, startNode } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
@@ -166,7 +166,7 @@ describe("inputs", () => {
     assert.equal((await runCli(url(), ["read", "input/utf16"])).code, 4);
   });
 
-  longTest("20 MB come back as the same bytes, and the rate is reported", { timeout }, async () => {
+  test("20 MB come back as the same bytes, and the rate is reported", { timeout }, async () => {
     const line = (number: number) => `${number} ${"x".repeat(number % 190)}\n`;
     const bytes = Buffer.from(Array.from({ length: 200_000 }, (_, number) => line(number)).join(""));
     const { code, stdout, stderr } = await runCli(url(), ["append", "input/big", file("big", bytes)]);

@@ -104,7 +104,7 @@ test(
   },
 );
 
-longTest("records that a repair has dropped from the list are salvaged", options, async () => {
+test("records that a repair has dropped from the list are salvaged", options, async () => {
   const data = copyOf(snapshot);
   flipBit(filesIn(data).find((file) => file.endsWith(".log") && fs.statSync(file).size > 1e6) ?? "");
   await runOk("", ["repair", data, "--accept-loss"]);

@@ -175,7 +175,7 @@ test("a hold keeps trimmed and deleted records restorable, until --keep removes 
   await until(() => piecesIn(archive).join() === pieces[2]);
 });
 
-longTest("a backup that a signal stops releases its hold, unless its manifest is written", {}, async () => {
+test("a backup that a signal stops releases its hold, unless its manifest is written", async () => {
   const { node } = await original();
   const bucket = await MemoryBucket.start();
   const namesIn = (folder: string) => [...bucket.objects.keys()].filter((key) => key.startsWith(folder));
@@ -246,7 +246,7 @@ test("--keep prunes a copy of the archive, but not the archive itself, nor a cop
   assert.deepEqual([archive, copy, adopted].map(piecesIn), [pieces, [pieces[1], pieces[4], pieces[5]], pieces]);
 });
 
-longTest("the second release removes nothing at the archive's location", needsRelease(), async () => {
+test("the second release removes nothing at the archive's location", needsRelease(), async () => {
   const program = releasedProgram(secondReleasedCommit);
   const { archive, node } = await original();
   const [other, pieces] = [await start(), piecesIn(archive)];
@@ -260,32 +260,28 @@ longTest("the second release removes nothing at the archive's location", needsRe
   assert.deepEqual(piecesIn(archive), pieces);
 });
 
-longTest(
-  "a backup beside --keep gets all its archived objects, although they are trimmed before it holds them",
-  {},
-  async () => {
-    const { node, streams } = await original();
-    const bucket = await MemoryBucket.start();
-    const backup = async (...args: string[]) =>
-      JSON.parse(await runOk(node.url, ["backup", bucket.place, "--json", ...args], bucket.program()));
-    await backup();
-    const holding = bucket.hold(/^PUT archive\/holds\//);
-    const slow = backup();
-    const releaseHold = await holding;
-    await streams.trimStream({ name: "s", logStart: 5n });
-    await until(async () => ((await streams.getStream({ name: "s" })).stream?.archive?.bytes ?? 0n) < 3n << 20n);
-    const removing = bucket.hold(/^DELETE archive\/\d/);
-    const pruning = backup("--keep", "1");
-    const releaseRemoval = await removing;
-    releaseHold();
-    const { name } = await slow;
-    releaseRemoval();
-    const names = [name, (await pruning).name].sort();
-    for (const each of names) await runOk("", ["restore", bucket.place, "--check", "--backup", each], bucket.program());
-    const holds = [...bucket.objects.keys()].flatMap((key) => /^archive\/holds\/(.*)/.exec(key)?.[1] ?? []);
-    assert.deepEqual(holds.sort(), names);
-  },
-);
+test("a backup beside --keep gets all its archived objects, although they are trimmed before it holds them", async () => {
+  const { node, streams } = await original();
+  const bucket = await MemoryBucket.start();
+  const backup = async (...args: string[]) =>
+    JSON.parse(await runOk(node.url, ["backup", bucket.place, "--json", ...args], bucket.program()));
+  await backup();
+  const holding = bucket.hold(/^PUT archive\/holds\//);
+  const slow = backup();
+  const releaseHold = await holding;
+  await streams.trimStream({ name: "s", logStart: 5n });
+  await until(async () => ((await streams.getStream({ name: "s" })).stream?.archive?.bytes ?? 0n) < 3n << 20n);
+  const removing = bucket.hold(/^DELETE archive\/\d/);
+  const pruning = backup("--keep", "1");
+  const releaseRemoval = await removing;
+  releaseHold();
+  const { name } = await slow;
+  releaseRemoval();
+  const names = [name, (await pruning).name].sort();
+  for (const each of names) await runOk("", ["restore", bucket.place, "--check", "--backup", each], bucket.program());
+  const holds = [...bucket.objects.keys()].flatMap((key) => /^archive\/holds\/(.*)/.exec(key)?.[1] ?? []);
+  assert.deepEqual(holds.sort(), names);
+});
 
 test("a backup doesn't share objects that a running sweep may delete", async () => {
   const { archive, node } = await original();
@@ -327,7 +323,7 @@ test("a place with another archive, or with objects but no owner, is rejected", 
   assert.deepEqual(holdsIn(archive), []);
 });
 
-longTest("damage of archived objects is reported, salvaged, and repaired by the next backup", {}, async () => {
+test("damage of archived objects is reported, salvaged, and repaired by the next backup", async () => {
   const { node, values } = await original();
   const place = newPath();
   await backUp(node, place);
@@ -347,7 +343,7 @@ longTest("damage of archived objects is reported, salvaged, and repaired by the 
   assert.deepEqual(await valuesOf(copy.client, "s"), values);
 });
 
-longTest("a restore that loses the end of a log and the catalogue keeps the archived records", {}, async () => {
+test("a restore that loses the end of a log and the catalogue keeps the archived records", async () => {
   const { archive, node, values } = await original();
   const place = newPath();
   await backUp(node, place);
@@ -384,7 +380,7 @@ test("a restore that loses the records after the archived ones reports the gap, 
   assert.deepEqual(records, values.slice(0, 12));
 });
 
-longTest("restore warns of archived records that expire, and --no-retention keeps them", {}, async () => {
+test("restore warns of archived records that expire, and --no-retention keeps them", async () => {
   const archive = newPath();
   const node = await startWithArchive(archive);
   await fillArchived(node.client, "s", 12);

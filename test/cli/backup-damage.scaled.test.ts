@@ -81,7 +81,7 @@ test("--salvage prints every intact record that a restore loses", async () => {
   assert.match((await run("", ["restore", location, newPath(), "--accept-loss"])).stderr, /--salvage/);
 });
 
-longTest("a file that can't be read counts as damage of that file alone", {}, async () => {
+test("a file that can't be read counts as damage of that file alone", async () => {
   const { location, piece } = copyOfPlace();
   for (const name of ["small", "large"]) fs.rmSync(piece(name, 0));
   fs.mkdirSync(piece("small", 0));
@@ -145,7 +145,7 @@ longTest("a backup repairs a small piece that only earlier backups use", {}, asy
   assert.equal(await check(first.name), 0);
 });
 
-longTest("a backup replaces a damaged copy of the catalogue without a check", {}, async () => {
+test("a backup replaces a damaged copy of the catalogue without a check", async () => {
   const { location, piece } = copyOfPlace();
   flipBit(piece("_meta", 0));
   await backUp(node, location);

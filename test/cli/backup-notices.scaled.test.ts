@@ -89,7 +89,7 @@ test("--metrics-file has the time of the last success, and 0 before the first", 
   assert.equal(await timeAfter(4, "--streams", "none"), timeS);
 });
 
-longTest("a backup of a node of version 0.1.0 says what to do", needsReleased, async () => {
+test("a backup of a node of version 0.1.0 says what to do", needsReleased, async () => {
   const node = await startNode({ data: newPath(), program: releasedProgram(releasedCommit) });
   running.push(node);
   const { code, stderr } = await run(node.url, ["backup", newPath()]);
@@ -97,7 +97,7 @@ longTest("a backup of a node of version 0.1.0 says what to do", needsReleased, a
   assert.match(stderr, /version 0\.1\.0, which has no backups.*Upgrade all nodes.*copy its folder/);
 });
 
-longTest("this version and the second release restore and extend each other's backups", needsReleased, async () => {
+test("this version and the second release restore and extend each other's backups", needsReleased, async () => {
   const program = releasedProgram(secondReleasedCommit);
   const [node, location, data] = [await startNode({ data: newPath(), program }), newPath(), newPath()];
   running.push(node);
@@ -132,7 +132,7 @@ longTest("the pieces of 16 MiB that the second release has written are not copie
   await runOk("", ["restore", location, "--check"]);
 });
 
-longTest("restore pauses idle lifetimes, and --no-lifetimes removes them", {}, async () => {
+test("restore pauses idle lifetimes, and --no-lifetimes removes them", async () => {
   const [node, location] = [await start(), newPath()];
   await using client = connect(node.url);
   await client.stream("used", { codec: text, idleTtlMs: 600_000 }).append("a");

@@ -15,7 +15,7 @@ import { TestAuthority } from "../support/certificates.ts";
 import { startCli } from "../support/cli.ts";
 import { check, stepsIn } from "../support/console-steps.ts";
 import { openFolder, temporaryFolder } from "../support/data-folder.ts";
-import { isLong, longTest } from "../support/long.ts";
+import { isLong } from "../support/long.ts";
 import { cliCommand, type NodeProcess, ServerProcess } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
 import { toolPath } from "../support/tools.ts";
@@ -23,7 +23,7 @@ import { until } from "../support/until.ts";
 
 const { newPath, start, restored, running } = backupScene();
 
-longTest("a stream that hasn't changed since the last backup costs one request", {}, async () => {
+test("a stream that hasn't changed since the last backup costs one request", async () => {
   const node = await start();
   const client = connect(node.url);
   for (const name of ["a", "b", "c"]) await client.stream(name, { codec: text }).append(name);
@@ -115,51 +115,43 @@ test("a backup copies only what is new or missing, and --keep removes what no ba
   assert.deepEqual(await valuesOf(await restored(location), "s"), ["8:s 8", "9:s 0"]);
 });
 
-longTest(
-  "whole pieces replace the small ones of earlier backups, and get the names that a first backup gives them",
-  {},
-  async () => {
-    const node = await start();
-    const client = connect(node.url);
-    await client.services.streams.createStream({ name: "s", settings: { segmentMaxBytes: 6n << 20n } });
-    const [location, fresh] = [newPath(), newPath()];
-    const pieces = (at: string) =>
-      filesIn(path.join(at, "logs")).flatMap((file) => (file.includes("/logs/0/") ? [] : [path.basename(file)]));
-    const counts: number[] = [];
-    for (const records of [2, 2, 2, 1, 2]) {
-      for (let i = 0; i < records; i++) await client.stream("s", { codec: text }).append(`${i}`.padEnd(900_000));
-      await backUp(node, location, "--keep", "1");
-      counts.push(pieces(location).length);
-    }
-    await backUp(node, fresh);
-    // The fifth record fills a piece, and the seventh its segment.
-    assert.deepEqual([counts, pieces(location).sort()], [[1, 2, 2, 3, 3], pieces(fresh).sort()]);
-    assert.deepEqual(await valuesOf(await restored(location), "s"), await valuesOf(client, "s"));
-  },
-);
+test("whole pieces replace the small ones of earlier backups, and get the names that a first backup gives them", async () => {
+  const node = await start();
+  const client = connect(node.url);
+  await client.services.streams.createStream({ name: "s", settings: { segmentMaxBytes: 6n << 20n } });
+  const [location, fresh] = [newPath(), newPath()];
+  const pieces = (at: string) =>
+    filesIn(path.join(at, "logs")).flatMap((file) => (file.includes("/logs/0/") ? [] : [path.basename(file)]));
+  const counts: number[] = [];
+  for (const records of [2, 2, 2, 1, 2]) {
+    for (let i = 0; i < records; i++) await client.stream("s", { codec: text }).append(`${i}`.padEnd(900_000));
+    await backUp(node, location, "--keep", "1");
+    counts.push(pieces(location).length);
+  }
+  await backUp(node, fresh);
+  // The fifth record fills a piece, and the seventh its segment.
+  assert.deepEqual([counts, pieces(location).sort()], [[1, 2, 2, 3, 3], pieces(fresh).sort()]);
+  assert.deepEqual(await valuesOf(await restored(location), "s"), await valuesOf(client, "s"));
+});
 
-longTest(
-  "a follower that has read beyond the backup fails at the restored node, instead of skipping new records",
-  {},
-  async () => {
-    const node = await start();
-    const stream = connect(node.url).stream("s", { codec: text });
-    const [location, data] = [newPath(), newPath()];
-    await stream.append("kept");
-    await backUp(node, location);
-    await stream.append("lost");
-    await runOk("", ["restore", location, data]);
-    const first = await start(data);
-    for (const value of ["new", "newer"]) await connect(first.url).stream("s", { codec: text }).append(value);
-    await first.end("SIGTERM");
-    const reader = stream.read({ follow: true });
-    assert.deepEqual([(await reader.next()).value?.value, (await reader.next()).value?.value], ["kept", "lost"]);
-    const failure = reader.next().catch((error) => error);
-    await node.end("SIGKILL");
-    await start(data, ["--listen", new URL(node.url).host]);
-    assert.match((await failure).message, /has a different record at offset 1 than before/);
-  },
-);
+test("a follower that has read beyond the backup fails at the restored node, instead of skipping new records", async () => {
+  const node = await start();
+  const stream = connect(node.url).stream("s", { codec: text });
+  const [location, data] = [newPath(), newPath()];
+  await stream.append("kept");
+  await backUp(node, location);
+  await stream.append("lost");
+  await runOk("", ["restore", location, data]);
+  const first = await start(data);
+  for (const value of ["new", "newer"]) await connect(first.url).stream("s", { codec: text }).append(value);
+  await first.end("SIGTERM");
+  const reader = stream.read({ follow: true });
+  assert.deepEqual([(await reader.next()).value?.value, (await reader.next()).value?.value], ["kept", "lost"]);
+  const failure = reader.next().catch((error) => error);
+  await node.end("SIGKILL");
+  await start(data, ["--listen", new URL(node.url).host]);
+  assert.match((await failure).message, /has a different record at offset 1 than before/);
+});
 
 test("an invalid backup location is an error, and a corrupt manifest hides no other backup", async () => {
   const node = await start();
@@ -350,7 +342,7 @@ test("a secured node's backup needs an administrator, and has the policy but no 
 
 const rclone = toolPath("rclone");
 
-longTest(
+test(
   "a bucket keeps backups as a folder does, and its errors say what to check",
   unless(rclone !== undefined, "rclone is not installed"),
   async () => {

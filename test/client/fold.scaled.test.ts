@@ -134,7 +134,7 @@ test("a fold fails if corruption hides whether its records were lost", { timeout
   }),
 );
 
-longTest("a fold replays at a node without snapshots", { timeout, ...needsRelease(thirdReleasedCommit) }, async () => {
+test("a fold replays at a node without snapshots", { timeout, ...needsRelease(thirdReleasedCommit) }, async () => {
   const node = await startNode({
     data: temporaryFolder(),
     program: releasedProgram(thirdReleasedCommit),

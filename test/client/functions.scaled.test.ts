@@ -11,7 +11,7 @@ import { startTestNode, type TestNode } from "../protocols/support/test-node.ts"
 import { temporaryFolder } from "../support/data-folder.ts";
 import { startDev } from "../support/dev-cluster.ts";
 import { eventually } from "../support/eventually.ts";
-import { isLong, longTest } from "../support/long.ts";
+import { isLong } from "../support/long.ts";
 import { ServerProcess, startNode } from "../support/node-process.ts";
 import { compileForNode, hasDeno, programsOf, removeCompiled } from "../support/runtimes.ts";
 import { until } from "../support/until.ts";
@@ -138,7 +138,7 @@ test("after a freeze, the copies of an append to a slow node are stored once", {
   }
 });
 
-longTest("after a freeze, the commit of a cursor probes the connections, too", { timeout }, async () => {
+test("after a freeze, the commit of a cursor probes the connections, too", { timeout }, async () => {
   const slow = await startNode({ data: temporaryFolder() });
   try {
     using proxy = await startProxy(slow.url);

@@ -22,7 +22,7 @@ import { runCli } from "../support/cli.ts";
 import { startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { eventually } from "../support/eventually.ts";
-import { isLong, longTest } from "../support/long.ts";
+import { isLong } from "../support/long.ts";
 import { pushArgs } from "../support/push-node.ts";
 import { startPushReceiver } from "../support/push-receiver.ts";
 import { until } from "../support/until.ts";
@@ -138,128 +138,120 @@ test("a tail continues through every node when its client presents a newer token
   await Promise.all(nodes.map((node) => node.end("SIGKILL")));
 });
 
-longTest(
-  "no node leaks secrets from forwarded requests, or from outsiders' requests to its peer port",
-  {
-    timeout: 180_000,
-  },
-  async () => {
-    const folder = temporaryFolder();
-    const known = await Credentials.create(path.join(folder, "certs"));
-    const rules = [{ ...rights, subject: `jwt:${issuer}:a` }];
-    const log = ["--log-level", "trace"];
-    const secured = await optionsWithPolicy(folder, known, { roles: new Map(), rules }, ["mine", "other"], log);
-    const { nodes } = await startCluster(secured);
-    const admin = await known.certificate("root", { roles: ["admin"] });
-    const secrets = new Secrets();
-    const token = secrets.addToken(await known.token("a", { jti: secrets.next() }));
-    const withSecrets = ({ tls, headers }: Credential) => ({ tls, headers: { ...secrets.nextHeaders(), ...headers } });
-    const answers: string[] = [];
-    const callAll = async (url: string, credential: Credential) => {
-      const caller = new RpcCaller(url, "gRPC", withSecrets(credential));
-      for (const [rpc, method] of allRpcs) {
-        const isAppend = method.input.fields.some(({ name }) => name === "records");
-        for (const stream of ["mine", "other"]) {
-          const records = isAppend ? { records: [secrets.nextRecord()] } : {};
-          const { error } = await caller.call(method, { ...requestOn(rpc, stream), ...records });
-          answers.push(error?.message ?? "");
-        }
+test("no node leaks secrets from forwarded requests, or from outsiders' requests to its peer port", {
+  timeout: 180_000,
+}, async () => {
+  const folder = temporaryFolder();
+  const known = await Credentials.create(path.join(folder, "certs"));
+  const rules = [{ ...rights, subject: `jwt:${issuer}:a` }];
+  const log = ["--log-level", "trace"];
+  const secured = await optionsWithPolicy(folder, known, { roles: new Map(), rules }, ["mine", "other"], log);
+  const { nodes } = await startCluster(secured);
+  const admin = await known.certificate("root", { roles: ["admin"] });
+  const secrets = new Secrets();
+  const token = secrets.addToken(await known.token("a", { jti: secrets.next() }));
+  const withSecrets = ({ tls, headers }: Credential) => ({ tls, headers: { ...secrets.nextHeaders(), ...headers } });
+  const answers: string[] = [];
+  const callAll = async (url: string, credential: Credential) => {
+    const caller = new RpcCaller(url, "gRPC", withSecrets(credential));
+    for (const [rpc, method] of allRpcs) {
+      const isAppend = method.input.fields.some(({ name }) => name === "records");
+      for (const stream of ["mine", "other"]) {
+        const records = isAppend ? { records: [secrets.nextRecord()] } : {};
+        const { error } = await caller.call(method, { ...requestOn(rpc, stream), ...records });
+        answers.push(error?.message ?? "");
       }
-      caller.close();
-    };
-
-    const [first] = nodes;
-    assert.ok(first);
-    const { body } = await ask(first.url, { method: "GET", path: "/v1/cluster" }, admin);
-    const servers: { peerAddress: string }[] = JSON.parse(body).servers;
-    assert.equal(servers.length, nodes.length);
-    const { certificate: cert, key } = await known.authority.make({ kind: "peer", nodeId: "n2", hosts: [] });
-    const node = { tls: { ...known.none.tls, cert, key }, headers: {} };
-    for (const { url } of nodes) await callAll(url, token);
-    for (const [at, { peerAddress }] of servers.entries()) {
-      const url = `https://${peerAddress}`;
-      // Simulates a token that was pasted into a URL path by mistake.
-      const { text } = createAccessToken();
-      secrets.add(text.slice(-20));
-      const read = { method: "GET", path: `/${text}` };
-      assert.equal((await rawRequest(url, read, http2.connect(url, node.tls))).status, 404);
-      // Every peer port rejects outsiders alike, but only some nodes forward what a peer sends.
-      for (const credential of at === 0 ? [token, admin, node] : [node]) await callAll(url, credential);
     }
+    caller.close();
+  };
 
-    const metrics = await Promise.all(nodes.map(({ url }) => ask(url, { method: "GET", path: "/metrics" }, admin)));
-    const stored = await storedEntries(first.url, admin);
-    assert.ok(stored.length > 0);
-    await Promise.all(nodes.map((each) => each.end("SIGTERM")));
-    const logs = nodes.flatMap((each) => each.process.output().split("\n"));
-    assert.equal(logs.filter((line) => line.includes("from the peer port")).length, nodes.length);
-    secrets.assertHiddenIn({
-      logs,
-      metrics: metrics.map((answer) => answer.body),
-      audit: stored.map((entry) => JSON.stringify(entry)),
-      answers,
-    });
-  },
-);
+  const [first] = nodes;
+  assert.ok(first);
+  const { body } = await ask(first.url, { method: "GET", path: "/v1/cluster" }, admin);
+  const servers: { peerAddress: string }[] = JSON.parse(body).servers;
+  assert.equal(servers.length, nodes.length);
+  const { certificate: cert, key } = await known.authority.make({ kind: "peer", nodeId: "n2", hosts: [] });
+  const node = { tls: { ...known.none.tls, cert, key }, headers: {} };
+  for (const { url } of nodes) await callAll(url, token);
+  for (const [at, { peerAddress }] of servers.entries()) {
+    const url = `https://${peerAddress}`;
+    // Simulates a token that was pasted into a URL path by mistake.
+    const { text } = createAccessToken();
+    secrets.add(text.slice(-20));
+    const read = { method: "GET", path: `/${text}` };
+    assert.equal((await rawRequest(url, read, http2.connect(url, node.tls))).status, 404);
+    // Every peer port rejects outsiders alike, but only some nodes forward what a peer sends.
+    for (const credential of at === 0 ? [token, admin, node] : [node]) await callAll(url, credential);
+  }
 
-longTest(
-  "a policy can block one node's certificate, which the status reports, but not the certificates of a majority",
-  {
-    timeout: 180_000,
-  },
-  async () => {
-    const folder = temporaryFolder();
-    const known = await Credentials.create(path.join(folder, "certs"));
-    const secured = await optionsWithPolicy(folder, known, { roles: new Map(), rules: [rights] }, ["mine"]);
-    const { nodes } = await startCluster(secured);
-    const { authority } = known;
-    const admin = authority.write("admin", await authority.make({ kind: "client", name: "admin", roles: ["admin"] }));
-    const flags = ["--ca", authority.ca, "--cert", admin.cert, "--key", admin.key];
-    const run = async (at: number, ...args: string[]) => {
-      const { stdout, stderr } = await runCli(nodes[at]?.url ?? "", [...args, ...flags]);
-      return stdout.toString() + stderr;
-    };
-    await until(async () => /3 voters/.test(await run(0, "cluster", "status")));
-    const [second, third] = ["n2", "n3"].map((id) => {
-      const { serialNumber } = new X509Certificate(readFileSync(path.join(folder, "certs", `peer-${id}.crt`)));
-      return `serial:${serialNumber}`;
-    });
-    const both = path.join(folder, "both.json");
-    writeFileSync(both, JSON.stringify({ blocked: [second, third], rules: [] }));
-    const noMajority = "and the cluster would have no majority of its voters. Renew the certificate on each node";
-    await eventually(async () => {
-      assert.match(await run(0, "acl", "set", both), new RegExp(`the peer certificate of n2, n3, ${noMajority}`));
-      assert.match(
-        await run(1, "acl", "block", `${second}`),
-        /the peer certificate of n2, and this node would be cut off/,
-      );
-    });
-    // A block is rejected while a voter is slow to respond.
-    await eventually(async () => {
-      assert.match(await run(0, "acl", "block", `${third}`), /has version 2/);
-    });
-    await eventually(async () => {
-      assert.match(await run(0, "acl", "block", `${second}`), /the cluster would have no majority of its voters/);
-    });
-    const rejected = new RegExp(`the peer certificate of (n2|n2, n3|n3, n2), ${noMajority}`);
-    for (const at of [0, 2]) {
-      let status = "";
-      await until(
-        async () => {
-          status = await run(at, "cluster", "status");
-          return /Other nodes reject node n3, because the access policy blocks its certificate \(serial:/.test(status);
-        },
-        () => status,
-      );
-      assert.doesNotMatch(status, /Start it again|See (its|that node's) log/);
-    }
-    await eventually(async () => {
-      assert.match(await run(0, "acl", "block", `${second}`), rejected);
-    });
-    assert.match(await run(0, "acl", "unblock", `${third}`), /has version 3/);
-    await Promise.all(nodes.map((node) => node.end("SIGKILL")));
-  },
-);
+  const metrics = await Promise.all(nodes.map(({ url }) => ask(url, { method: "GET", path: "/metrics" }, admin)));
+  const stored = await storedEntries(first.url, admin);
+  assert.ok(stored.length > 0);
+  await Promise.all(nodes.map((each) => each.end("SIGTERM")));
+  const logs = nodes.flatMap((each) => each.process.output().split("\n"));
+  assert.equal(logs.filter((line) => line.includes("from the peer port")).length, nodes.length);
+  secrets.assertHiddenIn({
+    logs,
+    metrics: metrics.map((answer) => answer.body),
+    audit: stored.map((entry) => JSON.stringify(entry)),
+    answers,
+  });
+});
+
+test("a policy can block one node's certificate, which the status reports, but not the certificates of a majority", {
+  timeout: 180_000,
+}, async () => {
+  const folder = temporaryFolder();
+  const known = await Credentials.create(path.join(folder, "certs"));
+  const secured = await optionsWithPolicy(folder, known, { roles: new Map(), rules: [rights] }, ["mine"]);
+  const { nodes } = await startCluster(secured);
+  const { authority } = known;
+  const admin = authority.write("admin", await authority.make({ kind: "client", name: "admin", roles: ["admin"] }));
+  const flags = ["--ca", authority.ca, "--cert", admin.cert, "--key", admin.key];
+  const run = async (at: number, ...args: string[]) => {
+    const { stdout, stderr } = await runCli(nodes[at]?.url ?? "", [...args, ...flags]);
+    return stdout.toString() + stderr;
+  };
+  await until(async () => /3 voters/.test(await run(0, "cluster", "status")));
+  const [second, third] = ["n2", "n3"].map((id) => {
+    const { serialNumber } = new X509Certificate(readFileSync(path.join(folder, "certs", `peer-${id}.crt`)));
+    return `serial:${serialNumber}`;
+  });
+  const both = path.join(folder, "both.json");
+  writeFileSync(both, JSON.stringify({ blocked: [second, third], rules: [] }));
+  const noMajority = "and the cluster would have no majority of its voters. Renew the certificate on each node";
+  await eventually(async () => {
+    assert.match(await run(0, "acl", "set", both), new RegExp(`the peer certificate of n2, n3, ${noMajority}`));
+    assert.match(
+      await run(1, "acl", "block", `${second}`),
+      /the peer certificate of n2, and this node would be cut off/,
+    );
+  });
+  // A block is rejected while a voter is slow to respond.
+  await eventually(async () => {
+    assert.match(await run(0, "acl", "block", `${third}`), /has version 2/);
+  });
+  await eventually(async () => {
+    assert.match(await run(0, "acl", "block", `${second}`), /the cluster would have no majority of its voters/);
+  });
+  const rejected = new RegExp(`the peer certificate of (n2|n2, n3|n3, n2), ${noMajority}`);
+  for (const at of [0, 2]) {
+    let status = "";
+    await until(
+      async () => {
+        status = await run(at, "cluster", "status");
+        return /Other nodes reject node n3, because the access policy blocks its certificate \(serial:/.test(status);
+      },
+      () => status,
+    );
+    assert.doesNotMatch(status, /Start it again|See (its|that node's) log/);
+  }
+  await eventually(async () => {
+    assert.match(await run(0, "acl", "block", `${second}`), rejected);
+  });
+  assert.match(await run(0, "acl", "unblock", `${third}`), /has version 3/);
+  await Promise.all(nodes.map((node) => node.end("SIGKILL")));
+});
 
 test("through any node, a writer without view learns no setting, and its close is audited once", {
   timeout: 180_000,

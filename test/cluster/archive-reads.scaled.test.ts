@@ -170,7 +170,7 @@ test("a node without a replica needs no archive to check the end that it has fol
   await tail;
 });
 
-longTest("a node without a replica blames the archive if the download of a snapshot hangs", options, async () => {
+test("a node without a replica blames the archive if the download of a snapshot hangs", options, async () => {
   const client = clientOf("a");
   const saved = async (name: string, offset: bigint) => {
     await fill(client, name, 0, 100);
@@ -208,7 +208,7 @@ test("a replica whose credentials are rejected lets another node read", options,
   });
 });
 
-longTest("a replica with another location lets another node read", options, async () => {
+test("a replica with another location lets another node read", options, async () => {
   const args = [...archiveArgs(`${bucket.place}/other`), ...otherArgs];
   await cluster.node("o").restart({ program: bucket.program(), args });
   await untilEvicted(clientOf("o"), "replicated", base);

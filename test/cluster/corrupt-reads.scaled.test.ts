@@ -11,7 +11,7 @@ import { runCli } from "../support/cli.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { EventReader } from "../support/events.ts";
-import { longTest, variantsOf } from "../support/long.ts";
+import { variantsOf } from "../support/long.ts";
 import { ServerProcess } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
@@ -185,45 +185,41 @@ test("every kind of reader gets all records from a node with a flipped bit, and 
   });
 });
 
-longTest(
-  "a node without a copy serves a stream with corrupt replicas, and names corruption that none can repair",
-  {
-    timeout,
-  },
-  async () => {
-    await withCluster({ ...cluster, nodes: 4 }, async ({ nodes }) => {
-      const placed = async (stream: string) => {
-        const id = await fillStream(nodes[0]?.url ?? "", stream, 3n);
-        const holders = () => nodes.filter(({ data }) => storedBatch(data, id, values.length - 1) !== undefined);
-        await until(() => holders().length === 3);
-        const outsider = nodes.find((node) => !holders().includes(node));
-        assert.ok(outsider);
-        return { id, holders: holders(), outsider };
-      };
-      const repairable = await placed("repairable");
-      await corruptEach(repairable.holders, repairable.id);
-      assertValues(await readByRest(repairable.outsider.url, "repairable"), "through another node");
+test("a node without a copy serves a stream with corrupt replicas, and names corruption that none can repair", {
+  timeout,
+}, async () => {
+  await withCluster({ ...cluster, nodes: 4 }, async ({ nodes }) => {
+    const placed = async (stream: string) => {
+      const id = await fillStream(nodes[0]?.url ?? "", stream, 3n);
+      const holders = () => nodes.filter(({ data }) => storedBatch(data, id, values.length - 1) !== undefined);
+      await until(() => holders().length === 3);
+      const outsider = nodes.find((node) => !holders().includes(node));
+      assert.ok(outsider);
+      return { id, holders: holders(), outsider };
+    };
+    const repairable = await placed("repairable");
+    await corruptEach(repairable.holders, repairable.id);
+    assertValues(await readByRest(repairable.outsider.url, "repairable"), "through another node");
 
-      const { id, holders, outsider } = await placed("lost");
-      await readByRest(outsider.url, "lost");
-      for (const { data } of holders) await changeBatch(data, { id, offset: 0 }, flipBit);
-      const [holder, stopped] = holders;
-      assert.ok(holder && stopped);
-      for (const { url } of [outsider, holder]) {
-        // On a busy machine, a replica may respond too late to be known as corrupt.
-        let failure = "";
-        await until(async () => {
-          failure = await readByRest(url, "lost").then(() => "no error", String);
-          return !failure.includes("503: ");
-        });
-        assert.match(failure, /500: .*is corrupt at byte \d+/);
-      }
-      // A replica that doesn't respond may be intact, so the client should try again.
-      await stopped.end("SIGKILL");
-      await assert.rejects(
-        readByRest(holder.url, "lost"),
-        /503: .*a replica is corrupt .*no node with an intact replica/,
-      );
-    });
-  },
-);
+    const { id, holders, outsider } = await placed("lost");
+    await readByRest(outsider.url, "lost");
+    for (const { data } of holders) await changeBatch(data, { id, offset: 0 }, flipBit);
+    const [holder, stopped] = holders;
+    assert.ok(holder && stopped);
+    for (const { url } of [outsider, holder]) {
+      // On a busy machine, a replica may respond too late to be known as corrupt.
+      let failure = "";
+      await until(async () => {
+        failure = await readByRest(url, "lost").then(() => "no error", String);
+        return !failure.includes("503: ");
+      });
+      assert.match(failure, /500: .*is corrupt at byte \d+/);
+    }
+    // A replica that doesn't respond may be intact, so the client should try again.
+    await stopped.end("SIGKILL");
+    await assert.rejects(
+      readByRest(holder.url, "lost"),
+      /503: .*a replica is corrupt .*no node with an intact replica/,
+    );
+  });
+});

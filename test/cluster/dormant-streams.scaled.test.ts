@@ -38,7 +38,7 @@ async function untilPrints(cluster: Cluster, args: readonly string[], expected: 
   await until(matches, () => printed);
 }
 
-longTest("after a restart no stream elects a leader until it is used, through any node", options, async (t) => {
+test("after a restart no stream elects a leader until it is used, through any node", options, async (t) => {
   const cluster = await filled(t, [{ id: "o", region: "there", role: "observer" }]);
   await callRpc(cluster.node("a"), "StreamService/CloseStream", { name: "s0" });
   await cluster.restart([...voters, "o"]);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { type Cluster, startCluster } from "../support/cluster.ts";
 import { forkCases, JsonRpcs } from "../support/fork-cases.ts";
-import { variantsOf } from "../support/long.ts";
+import { isLong, variantsOf } from "../support/long.ts";
 import { SlowFork } from "../support/slow-fork.ts";
 
 let cluster: Cluster;
@@ -43,11 +43,12 @@ test("each node forks a source with one replica that saves and trims during the 
 test("whichever node is killed during the copy, there is a whole fork or none", { timeout: 300_000 }, async () => {
   const slow = new SlowFork(rpcs, 60);
   await slow.createSource();
-  for (const [killed, copier] of variantsOf([
+  const cases = [
     [0, 0],
     [1, 2],
     [2, 0],
-  ] as const)) {
+  ] as const;
+  for (const [killed, copier] of cases.slice(0, isLong ? cases.length : 2)) {
     const name = `killed/${killed}`;
     const { answer } = await slow.begin(cluster.node(copier).url, slow.request(name), 0.1 + 0.3 * killed);
     await cluster.node(killed).end("SIGKILL");

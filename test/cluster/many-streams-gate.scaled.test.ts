@@ -50,42 +50,38 @@ test("the release starts with 10,000 streams, but never after stream 10,001", { 
   await assert.rejects(startNode({ data, program }), /Cannot read the catalogue of streams in _meta/);
 });
 
-longTest(
-  "streams become dormant only after the upgrade and the gate, and then get the replicas of a new factor",
-  {
-    timeout,
-    ...released,
-  },
-  async () => {
-    const ids = ["a", "b", "c"];
-    const cluster = await startCluster({
-      nodes: ["a", "b", { program: releasedProgram(secondReleasedCommit) }],
-      folder,
-    });
-    try {
-      const last = cluster.node("c");
-      await appendValue(last, "idle", "old");
-      await last.restart({ program: cliCommand });
-      assert.equal(await metricAt(last, "tailrace_groups_dormant"), 0);
-      await useManyStreams(cluster.urls);
-      await cluster.restart();
-      await untilMetric(last, "tailrace_groups_dormant", 1);
-      await appendValue(last, "idle", "new", { expectedOffset: "1" });
-      await callRpc(last, "StreamService/DeleteStream", { name: "idle" });
+test("streams become dormant only after the upgrade and the gate, and then get the replicas of a new factor", {
+  timeout,
+  ...released,
+}, async () => {
+  const ids = ["a", "b", "c"];
+  const cluster = await startCluster({
+    nodes: ["a", "b", { program: releasedProgram(secondReleasedCommit) }],
+    folder,
+  });
+  try {
+    const last = cluster.node("c");
+    await appendValue(last, "idle", "old");
+    await last.restart({ program: cliCommand });
+    assert.equal(await metricAt(last, "tailrace_groups_dormant"), 0);
+    await useManyStreams(cluster.urls);
+    await cluster.restart();
+    await untilMetric(last, "tailrace_groups_dormant", 1);
+    await appendValue(last, "idle", "new", { expectedOffset: "1" });
+    await callRpc(last, "StreamService/DeleteStream", { name: "idle" });
 
-      const url = cluster.node("a").url;
-      const votersOf = async (name: string) => (await rpc(url, "GetStream", { name })).stream?.replicas?.voters ?? [];
-      // Each node gets one of these streams, so two of the marks are forwarded.
-      for (const name of ids) await rpc(url, "CreateStream", { name, settings: { replicationFactor: 1 } });
-      assert.deepEqual((await Promise.all(ids.map(votersOf))).flat().sort(), ids);
-      for (const name of ids)
-        assert.equal((await rpc(url, "UpdateStream", { name, settings: { replicationFactor: 3 } })).status, 200);
-      for (const name of ids) await until(async () => (await votersOf(name)).length === 3);
-    } finally {
-      await cluster.close();
-    }
-  },
-);
+    const url = cluster.node("a").url;
+    const votersOf = async (name: string) => (await rpc(url, "GetStream", { name })).stream?.replicas?.voters ?? [];
+    // Each node gets one of these streams, so two of the marks are forwarded.
+    for (const name of ids) await rpc(url, "CreateStream", { name, settings: { replicationFactor: 1 } });
+    assert.deepEqual((await Promise.all(ids.map(votersOf))).flat().sort(), ids);
+    for (const name of ids)
+      assert.equal((await rpc(url, "UpdateStream", { name, settings: { replicationFactor: 3 } })).status, 200);
+    for (const name of ids) await until(async () => (await votersOf(name)).length === 3);
+  } finally {
+    await cluster.close();
+  }
+});
 
 longTest(
   "a rolling upgrade from the release ends with dormant streams, and fails no append",

@@ -207,7 +207,7 @@ async function untilPrints(node: ClusterNode, args: readonly string[], expected:
   await until(isPrinted, () => last);
 }
 
-longTest("cursors and groups are unavailable while a released node leads _consumers", options, async () => {
+test("cursors and groups are unavailable while a released node leads _consumers", options, async () => {
   const { first, second, old } = await mixedCluster();
   const waits = /older version.*Upgrade all nodes/;
   await untilPrints(second, ["append", "orders", "--producer", "a"], /^appended/, "a\nb\nc\n");
@@ -228,58 +228,54 @@ function receiveAt({ url }: ClusterNode) {
   return withClient(url, ({ consumers }) => consumers.receiveRecords({ stream: "orders", group: "billing" }));
 }
 
-longTest(
-  "the first access policy waits until the last node is upgraded, which has kept the cursors",
-  options,
-  async () => {
-    const { nodes, first, second, old } = await mixedCluster();
-    const allow = async ({ url }: ClusterNode) => {
-      const { code, stdout, stderr } = await runCli(url, ["acl", "allow", "anonymous", "administer"]);
-      return { code, stdout: stdout.toString(), stderr };
-    };
-    const rejected = async (node: ClusterNode, why: string) => {
-      const { code, stderr } = await allow(node);
-      assert.equal(code, 1);
-      assert.ok(
-        stderr.includes(
-          `Cannot set the access policy: all nodes must confirm support for this feature, and these nodes can't: ${why}`,
-        ),
-        stderr,
-      );
-    };
-    for (const node of [first, second])
-      await untilReported(node, "the old version is known", ({ servers }) =>
-        servers.some(({ version }) => version === "0.1.0"),
-      );
-    // The error names the old node, whichever version leads.
-    for (const leader of [old, first]) {
-      await lead(leader, "_meta");
-      for (const asked of [first, second]) await rejected(asked, "n2 (version 0.1.0).");
-    }
-    assert.equal(await old.end("SIGTERM"), 0);
-    await rejected(second, "n2 (doesn't answer).");
-
-    await old.restart({ program: cliCommand });
-    await lead(old, "_consumers");
-    await untilPrints(first, ["cursors", "show", "orders", "billing", "--json"], /"offset":1,/);
-    assert.equal((await receiveAt(first)).records.length, 3);
-    const { code, stdout } = await allow(second);
-    assert.deepEqual(
-      [code, stdout],
-      [0, '+ { "subject": "anonymous", "allow": ["administer"] }\nthe access policy has version 1\n'],
+test("the first access policy waits until the last node is upgraded, which has kept the cursors", options, async () => {
+  const { nodes, first, second, old } = await mixedCluster();
+  const allow = async ({ url }: ClusterNode) => {
+    const { code, stdout, stderr } = await runCli(url, ["acl", "allow", "anonymous", "administer"]);
+    return { code, stdout: stdout.toString(), stderr };
+  };
+  const rejected = async (node: ClusterNode, why: string) => {
+    const { code, stderr } = await allow(node);
+    assert.equal(code, 1);
+    assert.ok(
+      stderr.includes(
+        `Cannot set the access policy: all nodes must confirm support for this feature, and these nodes can't: ${why}`,
+      ),
+      stderr,
     );
-    const shown = async ({ url }: ClusterNode) => (await runCli(url, ["acl", "show", "--json"])).stdout.toString();
-    const policy = { roles: {}, rules: [{ subject: "anonymous", allow: ["administer"] }] };
-    for (const node of nodes) assert.deepEqual(JSON.parse(await shown(node)), { version: 1, policy });
+  };
+  for (const node of [first, second])
+    await untilReported(node, "the old version is known", ({ servers }) =>
+      servers.some(({ version }) => version === "0.1.0"),
+    );
+  // The error names the old node, whichever version leads.
+  for (const leader of [old, first]) {
+    await lead(leader, "_meta");
+    for (const asked of [first, second]) await rejected(asked, "n2 (version 0.1.0).");
+  }
+  assert.equal(await old.end("SIGTERM"), 0);
+  await rejected(second, "n2 (doesn't answer).");
 
-    // The released version must not start again, because it would lose the policy.
-    assert.equal(await old.end("SIGTERM"), 0);
-    await endsBecauseOfMeta(old);
-    await old.restart({ program: cliCommand });
-    for (const node of nodes) assert.deepEqual(JSON.parse(await shown(node)), { version: 1, policy });
-    for (const node of nodes) assert.equal(await node.end("SIGTERM"), 0, node.output);
-  },
-);
+  await old.restart({ program: cliCommand });
+  await lead(old, "_consumers");
+  await untilPrints(first, ["cursors", "show", "orders", "billing", "--json"], /"offset":1,/);
+  assert.equal((await receiveAt(first)).records.length, 3);
+  const { code, stdout } = await allow(second);
+  assert.deepEqual(
+    [code, stdout],
+    [0, '+ { "subject": "anonymous", "allow": ["administer"] }\nthe access policy has version 1\n'],
+  );
+  const shown = async ({ url }: ClusterNode) => (await runCli(url, ["acl", "show", "--json"])).stdout.toString();
+  const policy = { roles: {}, rules: [{ subject: "anonymous", allow: ["administer"] }] };
+  for (const node of nodes) assert.deepEqual(JSON.parse(await shown(node)), { version: 1, policy });
+
+  // The released version must not start again, because it would lose the policy.
+  assert.equal(await old.end("SIGTERM"), 0);
+  await endsBecauseOfMeta(old);
+  await old.restart({ program: cliCommand });
+  for (const node of nodes) assert.deepEqual(JSON.parse(await shown(node)), { version: 1, policy });
+  for (const node of nodes) assert.equal(await node.end("SIGTERM"), 0, node.output);
+});
 
 test(
   "a released node only replicates the audit stream, and the first access token waits for its upgrade",

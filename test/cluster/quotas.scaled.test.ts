@@ -1,4 +1,4 @@
-/** Quotas in a cluster. The long tier has five nodes, of which none holds all streams. */
+/** Quotas in a cluster in which no node holds all streams. */
 
 import assert from "node:assert/strict";
 import * as path from "node:path";
@@ -8,7 +8,7 @@ import { type Cluster, startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { eventually } from "../support/eventually.ts";
 import { JsonRpcs } from "../support/fork-cases.ts";
-import { isLong, longTest } from "../support/long.ts";
+import { isLong } from "../support/long.ts";
 import { useManyStreams } from "../support/many-streams.ts";
 import { startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
@@ -25,7 +25,7 @@ const urls = () => cluster.nodes.filter(({ isUp }) => isUp).map(({ url }) => url
 const rpcs = new JsonRpcs(() => urls()[turn++ % urls().length] ?? "");
 
 before(async () => {
-  cluster = await startCluster({ nodes: isLong ? 5 : 3 });
+  cluster = await startCluster({ nodes: isLong ? 5 : 4 });
   await useManyStreams(cluster.urls);
 }, options);
 after(() => cluster.close());
@@ -95,14 +95,14 @@ test("without the catalogue's leader, the quota holds, and trims and deletions m
   await fillGreedily();
 });
 
-longTest("after a restart of all nodes, dormant streams count", options, async () => {
+test("after a restart of all nodes, dormant streams count", options, async () => {
   await cluster.end("SIGKILL");
   await cluster.start();
   await until(async () => (await Promise.all(urls().map(bytesAt))).every((bytes) => bytes > 0.9 * maxBytes));
   assert.match((await rpcs.append("users/al/old", [value.repeat(40)])).message, /quota_max_bytes/);
 });
 
-longTest("a restore keeps quotas and usage, and warns of the lifetimes that they gave", options, async (t) => {
+test("a restore keeps quotas and usage, and warns of the lifetimes that they gave", options, async (t) => {
   const [backup, data] = [path.join(folder, "backup"), path.join(folder, "data")];
   await rpcs.call("StreamService/SetQuota", { quota: { prefix: "trial/", maxLifetimeS: 1800 } });
   await runOk(cluster.node(1).url, ["quotas", "set", "trial/{name}", "--bytes", "1MB"]);

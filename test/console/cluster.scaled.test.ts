@@ -203,7 +203,7 @@ describe("the cluster view", ifChromium, () => {
       );
     });
 
-    longTest("doesn't pass the last state for current while the page's own node is dead", options, async () => {
+    test("doesn't pass the last state for current while the page's own node is dead", options, async () => {
       await open(async (page) => {
         await shows(fact(page, "Health"), "Healthy");
         await cluster.node("watcher").end("SIGKILL");

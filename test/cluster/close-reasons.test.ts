@@ -12,7 +12,6 @@ import { type Cluster, startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { EventReader } from "../support/events.ts";
 import { eventually } from "../support/eventually.ts";
-import { longTest } from "../support/long.ts";
 import { until } from "../support/until.ts";
 import { votesIn } from "./support/servers.ts";
 
@@ -152,7 +151,7 @@ test("follow() reports each close once, after the records, also of a polled stre
   assert.deepEqual(seen, ["many/polled failed", "last", "many/0 stopped", "many/new done"]);
 });
 
-longTest(
+test(
   "the command line shows a reason, which survives a crash, a restore and a copy to a new voter",
   options,
   async () => {

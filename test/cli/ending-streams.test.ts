@@ -6,7 +6,6 @@ import { test } from "node:test";
 import { flip } from "../offline/folders.ts";
 import { backUp, backupScene, namesOf, run, runOk } from "../support/backups.ts";
 import { runCli, startCli } from "../support/cli.ts";
-import { longTest } from "../support/long.ts";
 import { until } from "../support/until.ts";
 
 const { newPath, start, restored } = backupScene();
@@ -74,7 +73,7 @@ test("defaults are set, listed and removed", options, async () => {
   assert.match((await run(url, ["streams", "defaults", "set", "", "--idle-ttl", "1s"])).stderr, /prefix is empty/);
 });
 
-longTest("a restore keeps closes and defaults, renews idle streams, and warns of a fixed expiry", options, async () => {
+test("a restore keeps closes and defaults, renews idle streams, and warns of a fixed expiry", options, async () => {
   const [node, location] = [await start(), newPath()];
   await runOk(node.url, ["streams", "defaults", "set", "idle/", "--idle-ttl", "1h"]);
   await append(node.url, "a\n", "idle/1", "--close");

@@ -5,7 +5,6 @@ import { test } from "node:test";
 import { connect, text } from "../../src/client/index.ts";
 import { runCli, startCli } from "../support/cli.ts";
 import { eventually } from "../support/eventually.ts";
-import { longTest } from "../support/long.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
@@ -82,7 +81,7 @@ test("the readers of a cut-off node move on, or learn that they are stale", opti
   });
 });
 
-longTest("a node that reaches the cluster's leader tells the readers of a stream without one", options, async () => {
+test("a node that reaches the cluster's leader tells the readers of a stream without one", options, async () => {
   await withCluster({ nodes: 3 }, async (cluster) => {
     const { url } = cluster.node("a");
     await fetch(`${url}/v1/streams/${name}`, { method: "PUT", body: '{"replicationFactor":2}' });

@@ -11,7 +11,6 @@ import { connect } from "../../src/client/index.ts";
 import { archiveArgs, archiveSegments, fillSegments, localRetention, piecesIn } from "../support/archived-streams.ts";
 import { backupScene, filesIn, flipBit, run, runOk, valuesOf } from "../support/backups.ts";
 import { eventually } from "../support/eventually.ts";
-import { longTest } from "../support/long.ts";
 import { MemoryBucket, rejectWith } from "../support/memory-bucket.ts";
 import { startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
@@ -50,7 +49,7 @@ describe("a node's start", () => {
     assert.equal(fs.existsSync(data), false);
   });
 
-  longTest("with a bucket that hangs, the node is ready, explains itself, and stops at once", options, async () => {
+  test("with a bucket that hangs, the node is ready, explains itself, and stops at once", options, async () => {
     const bucket = await MemoryBucket.start();
     bucket.before = () => new Promise(() => {});
     const node = await startNode({ data: newPath(), args: archiveArgs(bucket.place), program: bucket.program() });
@@ -99,7 +98,7 @@ test("without --archive, no request can give a stream a local retention", option
   assert.equal(await runOk(url, ["archive", "status"]), 'no archive: "tailrace serve --archive" gives one\n');
 });
 
-longTest("a slow claim makes the first use fail with an error that may be retried", options, async () => {
+test("a slow claim makes the first use fail with an error that may be retried", options, async () => {
   const bucket = await MemoryBucket.start();
   const node = await startNode({ data: newPath(), args: archiveArgs(bucket.place), program: bucket.program() });
   running.push(node);
@@ -191,7 +190,7 @@ test("check names each bad object with its offsets, until a trim passes it", opt
   assert.deepEqual(JSON.parse(await runOk(url, ["archive", "check", "--json"])).faults, []);
 });
 
-longTest("check names the records that a repair has dropped from the list", options, async () => {
+test("check names the records that a repair has dropped from the list", options, async () => {
   const { node, data, archive } = await startArchived();
   await node.end("SIGTERM");
   // The list and the eviction follow the first local segment.
@@ -207,7 +206,7 @@ longTest("check names the records that a repair has dropped from the list", opti
   );
 });
 
-longTest("a trim or a deletion during a check is no fault", options, async () => {
+test("a trim or a deletion during a check is no fault", options, async () => {
   const bucket = await MemoryBucket.start();
   const node = await startNode({ data: newPath(), args: archiveArgs(bucket.place), program: bucket.program() });
   running.push(node);

@@ -11,7 +11,6 @@ import { PushEvents } from "../../src/wire/gen/tailrace/v1/push_pb.ts";
 import { run, runOk } from "../support/backups.ts";
 import { type Cluster, startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
-import { longTest } from "../support/long.ts";
 import { cliCommand } from "../support/node-process.ts";
 import { pushArgs } from "../support/push-node.ts";
 import { needsRelease, thirdReleasedCommit } from "../support/released.ts";
@@ -101,28 +100,24 @@ test("a stream that the cluster closes is reported as abandoned", options, async
   await expectEvents("silent", "abandoned at 0");
 });
 
-longTest(
-  "beside an older node, a subscription can send records, but not closes, and can't count every 503",
-  {
-    ...options,
-    ...needsRelease(thirdReleasedCommit),
-  },
-  async (t) => {
-    const program = releasedProgram(thirdReleasedCommit);
-    const mixed = await startCluster({ nodes: ["a", { role: "observer" }], program, args: pushArgs(mixedFolder) });
-    t.after(() => mixed.close());
-    await expectUpgradeHints(mixed.node("a").url);
-    await mixed.node("a").restart({ program: cliCommand });
-    await using client = connect(mixed.node("a").url);
-    const set = (name: string, events: PushEvents) =>
-      client.services.push.setSubscription({ name, streams: "s", url: endpoint(), events });
-    await until(async () => (await client.services.cluster.getServers({})).servers.length === 2);
-    await until(() => set("records", PushEvents.RECORDS).then(Boolean, () => false));
-    await assert.rejects(set("closes", PushEvents.CLOSES), /these nodes can't: b \(version /);
-    const counting = client.services.push.setSubscription({ name: "records", countUnavailable: true });
-    await assert.rejects(counting, /with count_unavailable.*these nodes can't: b /);
-  },
-);
+test("beside an older node, a subscription can send records, but not closes, and can't count every 503", {
+  ...options,
+  ...needsRelease(thirdReleasedCommit),
+}, async (t) => {
+  const program = releasedProgram(thirdReleasedCommit);
+  const mixed = await startCluster({ nodes: ["a", { role: "observer" }], program, args: pushArgs(mixedFolder) });
+  t.after(() => mixed.close());
+  await expectUpgradeHints(mixed.node("a").url);
+  await mixed.node("a").restart({ program: cliCommand });
+  await using client = connect(mixed.node("a").url);
+  const set = (name: string, events: PushEvents) =>
+    client.services.push.setSubscription({ name, streams: "s", url: endpoint(), events });
+  await until(async () => (await client.services.cluster.getServers({})).servers.length === 2);
+  await until(() => set("records", PushEvents.RECORDS).then(Boolean, () => false));
+  await assert.rejects(set("closes", PushEvents.CLOSES), /these nodes can't: b \(version /);
+  const counting = client.services.push.setSubscription({ name: "records", countUnavailable: true });
+  await assert.rejects(counting, /with count_unavailable.*these nodes can't: b /);
+});
 
 async function expectUpgradeHints(oldUrl: string): Promise<void> {
   await using old = connect(oldUrl);

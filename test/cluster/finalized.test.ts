@@ -12,7 +12,6 @@ import { patientArgs, startCluster } from "../support/cluster.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
 import { openFolder, temporaryFolder } from "../support/data-folder.ts";
 import { eventually } from "../support/eventually.ts";
-import { longTest } from "../support/long.ts";
 import { cliCommand } from "../support/node-process.ts";
 import { fourthReleasedCommit, needsRelease, thirdReleasedCommit } from "../support/released.ts";
 import { releasedProgram } from "../support/released-program.ts";
@@ -146,7 +145,7 @@ test("a new standalone node is finalized with its peer port, and no older node c
   assert.deepEqual(await blockersAt(node), ["level_1", "level_2"]);
 });
 
-longTest("the restored backup of a new standalone node is finalized with its peer port", { timeout }, async () => {
+test("the restored backup of a new standalone node is finalized with its peer port", { timeout }, async () => {
   await using cluster = await startCluster({ nodes: 1, standalone: true });
   const [node, backup, data] = [cluster.node("a"), path.join(folder, "backup-2"), path.join(folder, "restored-2")];
   await runOk(node.url, ["backup", backup]);
@@ -200,7 +199,7 @@ async function keepOnlyFirstBatch({ data }: ClusterNode): Promise<void> {
   await opened.close();
 }
 
-longTest("no quota is set beside a node that would ignore it", withRelease, async () => {
+test("no quota is set beside a node that would ignore it", withRelease, async () => {
   await using cluster = await startCluster({ nodes: ["a", { program: released }] });
   const { code, stderr } = await run(cluster.node("a").url, ["quotas", "set", "users/", "--streams", "1"]);
   assert.notEqual(code, 0);

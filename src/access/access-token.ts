@@ -5,8 +5,11 @@
  *   security.
  * @module
  */
-import { hash, randomBytes, timingSafeEqual } from "node:crypto";
+
+import { hash, timingSafeEqual } from "node:crypto";
 import { crc32 } from "node:zlib";
+import { hex } from "../base/units.ts";
+import type { Random } from "../host/random.ts";
 import { TokenError } from "./token-error.ts";
 
 /** Distinguishes access tokens from JWTs, which start with a JSON object in base64url. */
@@ -27,9 +30,9 @@ export interface AccessToken {
   readonly secret: string;
 }
 
-export function createAccessToken(): NewAccessToken {
-  const id = randomBytes(idBytes).toString("hex");
-  const secret = randomBytes(secretBytes).toString("hex");
+export function createAccessToken(random: Random): NewAccessToken {
+  const id = hex(random.bytes(idBytes));
+  const secret = hex(random.bytes(secretBytes));
   const checked = `${prefix}${id}_${secret}`;
   return { id, text: checked + checksumOf(checked), secretHash: hashOf(secret) };
 }

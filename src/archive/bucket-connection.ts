@@ -3,6 +3,7 @@
  * has no portable way to trust a private authority.
  * @module
  */
+
 import * as fs from "node:fs";
 import * as http from "node:http";
 import * as https from "node:https";
@@ -12,6 +13,7 @@ import { borrowBytes } from "../base/buffer-pool.ts";
 import { joinBytes } from "../base/bytes.ts";
 import { barePem } from "../base/credential-text.ts";
 import { decodeText } from "../base/text-file.ts";
+import { systemClock } from "../host/clock.ts";
 import { collectAfterBytes } from "../host/garbage.ts";
 import { lookupToConnect } from "../host/name-lookup.ts";
 import { codeOf } from "../host/system-errors.ts";
@@ -151,7 +153,7 @@ function bodyOf(
       pauseAtBytes = bytes + turnBytes;
       discarded(copiesPerChunk * turnBytes);
       response.pause();
-      void takeTurn().then(() => response.resume());
+      void takeTurn(systemClock).then(() => response.resume());
     });
     response.on("end", () => {
       // The rest of `whole` may hold old data.

@@ -2,12 +2,14 @@
  * A bucket in S3 or on an S3-compatible server. The endpoint and credentials are those that AWS's tools would use.
  * @module
  */
+
 import { createHash } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import { AwsV4Signer } from "aws4fetch";
 import { Semaphore } from "../base/semaphore.ts";
 import { errorMessageOf } from "../base/thrown.ts";
 import { backoffMs, pause } from "../client/common/retry.ts";
+import { systemClock } from "../host/clock.ts";
 import { codeOf } from "../host/system-errors.ts";
 import { ArchiveError } from "./archive-error.ts";
 import { type BucketAddress, bucketAddress, escaped } from "./bucket-address.ts";
@@ -163,7 +165,7 @@ export class Bucket implements OpenStore {
     await this.#hashing.acquire();
     try {
       for (let at = 0; at < body.length; at += turnBytes) {
-        if (body.length > turnBytes) await takeTurn();
+        if (body.length > turnBytes) await takeTurn(systemClock);
         this.#closing.signal.throwIfAborted();
         for (const hash of [sha256, md5]) hash.update(body.subarray(at, at + turnBytes));
       }

@@ -8,11 +8,9 @@
  */
 
 import * as path from "node:path";
-import { systemClock } from "../host/clock.ts";
 import type { Disk } from "../host/disk.ts";
 import { systemHash } from "../host/hash.ts";
-import { nodeDisk } from "../host/node-disk.ts";
-import { systemRandom } from "../host/random.ts";
+import type { OfflineHost } from "../host/host.ts";
 import { openToRepair } from "../log/data-folder.ts";
 import { isVolumeEntry } from "../log/disk/volume-entries.ts";
 import { makeId } from "../log/format/folder-id.ts";
@@ -38,8 +36,13 @@ interface FolderOptions {
 /** This file marks a draft as complete. Some of the draft's contents may already have been moved to the data folder. */
 const readyName = "ready";
 
-export async function restoreFolder(dataFolder: string, source: Source, options: FolderOptions): Promise<RestoredLogs> {
-  const [disk, folder] = [nodeDisk(), path.resolve(dataFolder)];
+export async function restoreFolder(
+  host: OfflineHost,
+  dataFolder: string,
+  source: Source,
+  options: FolderOptions,
+): Promise<RestoredLogs> {
+  const [disk, folder] = [host.disk, path.resolve(dataFolder)];
   await checkEmpty(disk, folder);
   await disk.makeFolder(folder, { isPrivate: true });
   const lock = await disk.lock(folder);
@@ -47,7 +50,7 @@ export async function restoreFolder(dataFolder: string, source: Source, options:
     throw new BackupError(`${folder} is in use by a node or another restore. Stop that process first.`);
   try {
     await checkEmpty(disk, folder);
-    return await restoreInto(disk, folder, source, options);
+    return await restoreInto(host, folder, source, options);
   } catch (error) {
     if (!(error instanceof NoSpaceError)) throw error;
     throw new BackupError(
@@ -67,7 +70,13 @@ async function checkEmpty(disk: Disk, folder: string): Promise<void> {
   throw new BackupError(`Cannot restore to ${folder}: ${why}. Give an empty folder.`);
 }
 
-async function restoreInto(disk: Disk, folder: string, source: Source, options: FolderOptions): Promise<RestoredLogs> {
+async function restoreInto(
+  host: OfflineHost,
+  folder: string,
+  source: Source,
+  options: FolderOptions,
+): Promise<RestoredLogs> {
+  const { disk } = host;
   const draft = `${folder}/${draftName}`;
   const entriesOf = async (at: string) =>
     ((await disk.list(at)) ?? []).filter((name) => name !== "lock" && !isVolumeEntry(name));
@@ -80,7 +89,7 @@ async function restoreInto(disk: Disk, folder: string, source: Source, options: 
   // Make the logs private: the data folder itself may be the root of a volume, and readable by everyone.
   await disk.makeFolder(`${draft}/groups`, { isPrivate: true });
 
-  const written = await writeFolder(disk, draft, source, options);
+  const written = await writeFolder(host, draft, source, options);
   const entries = await entriesOf(draft);
   await touch(disk, `${draft}/${readyName}`);
   await disk.syncFolder(draft);
@@ -95,14 +104,15 @@ async function restoreInto(disk: Disk, folder: string, source: Source, options: 
 
 /** Writes a complete data folder. */
 async function writeFolder(
-  disk: Disk,
+  host: OfflineHost,
   folder: string,
   source: Source,
   { nodeId, withProgress }: FolderOptions,
 ): Promise<RestoredLogs> {
-  const restored = await withProgress((tally) => restoreLogs(disk, folder, source, tally));
+  const { disk, clock, random } = host;
+  const restored = await withProgress((tally) => restoreLogs(host, folder, source, tally));
   const { placed, streams, emptied, settings, facts, catalogueEnd } = restored;
-  const id = makeId(systemRandom, nodeId);
+  const id = makeId(random, nodeId);
   const catalogue = {
     old: undefined,
     // A stream's id is the index of the catalogue batch that created it. Readers may still know the ids of streams that
@@ -118,8 +128,8 @@ async function writeFolder(
     settings,
     facts,
   };
-  const nowMicros = systemClock.nowMicros();
-  const clusterId = Buffer.from(newClusterId(nowMicros, systemRandom.bytes(16)), "hex");
+  const nowMicros = clock.nowMicros();
+  const clusterId = Buffer.from(newClusterId(nowMicros, random.bytes(16)), "hex");
   const checkpoint = catalogueCheckpoint(
     catalogue,
     { diskId: id.diskId, generation: 0 },
@@ -131,7 +141,7 @@ async function writeFolder(
   // The empty file `policy` makes the node reject unknown callers even before it has read the access policy.
   if (facts.policy !== undefined) await touch(disk, `${folder}/policy`);
 
-  const opened = await openToRepair({ path: folder, disk, clock: systemClock, hash: systemHash, random: systemRandom });
+  const opened = await openToRepair({ ...host, path: folder, hash: systemHash });
   try {
     await takeOver(opened, [], true);
   } finally {

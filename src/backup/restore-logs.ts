@@ -11,8 +11,8 @@ import { coldHint } from "../archive/unreadable-error.ts";
 import { present } from "../base/assert.ts";
 import { counted } from "../base/units.ts";
 import { ConsumersSeen } from "../consumer/rewind.ts";
-import { systemClock } from "../host/clock.ts";
 import type { Disk } from "../host/disk.ts";
+import type { OfflineHost } from "../host/host.ts";
 import type { SnapshotLog } from "../log/recovery/new-journal.ts";
 import type { LogPosition } from "../log/state/types.ts";
 import type { ArchiveList } from "../model/archive-list.ts";
@@ -67,6 +67,7 @@ export interface RestoredLogs {
 
 interface Context extends Source {
   readonly disk: Disk;
+  readonly clock: OfflineHost["clock"];
   readonly folder: string;
   readonly seen: StreamsSeen;
   readonly tally: Tally;
@@ -85,7 +86,12 @@ interface RestoredLog {
   readonly expiring?: Expiring | undefined;
 }
 
-export async function restoreLogs(disk: Disk, folder: string, source: Source, tally: Tally): Promise<RestoredLogs> {
+export async function restoreLogs(
+  { disk, clock }: OfflineHost,
+  folder: string,
+  source: Source,
+  tally: Tally,
+): Promise<RestoredLogs> {
   const { store, manifest } = source;
   const meta = present(
     manifest.logs.find(({ id }) => id === metaGroup),
@@ -109,7 +115,7 @@ export async function restoreLogs(disk: Disk, folder: string, source: Source, ta
 
   if (manifest.archiveId !== undefined) seen.features.add(archiveFeature);
   const listedPieces = archivedRangesOf(logs).length === 0 ? undefined : await listArchive(source);
-  const context = { ...source, disk, folder, seen, tally, listed: listedPieces };
+  const context = { ...source, disk, clock, folder, seen, tally, listed: listedPieces };
   const others = logs.filter(({ name }) => name !== consumersName);
   const results = await forEachLog(others, bytesOf, (log) => restoreLog(context, log, new Map()));
   // `_consumers` comes last, because its cursors depend on where the other streams end.
@@ -214,7 +220,7 @@ async function writePart(
   // A quota may have given the stream an earlier end than its settings have.
   const expiresAt = seen.stream(log.id)?.lifetime?.expiresAtMicros || facts.settings.expiresAt;
   const kept = { ...facts, settings: keptSettings({ ...facts.settings, expiresAt }, context) };
-  const expiring = await expiry.expiring(log.name, kept, systemClock.nowMicros(), piecesOf(store, log));
+  const expiring = await expiry.expiring(log.name, kept, context.clock.nowMicros(), piecesOf(store, log));
   return { log: restored, placed, expiring, factor: facts.settings.replicationFactor };
 }
 

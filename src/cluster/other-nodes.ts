@@ -4,7 +4,6 @@
  */
 import type { Transport } from "@connectrpc/connect";
 import type { Caller } from "../access/caller.ts";
-import { randomFraction } from "../host/random.ts";
 import type { Membership } from "../membership/membership.ts";
 import { type Member, mayBeUp } from "../model/member.ts";
 import type { CertificateWatch } from "../peer/certificate-watch.ts";
@@ -24,6 +23,7 @@ export interface OtherNodesOptions {
   /** Undefined without TLS. */
   readonly certificates: CertificateWatch | undefined;
   readonly isBlocked: IsBlocked;
+  readonly random: () => number;
 }
 
 export class OtherNodes {
@@ -42,7 +42,7 @@ export class OtherNodes {
     const alive = this.mayBeUp().filter(({ state, apiUrl }) => state === "alive" && apiUrl !== "");
     const near = alive.filter((member) => member.region === region);
     const choice = near.length > 0 ? near : alive;
-    return choice[Math.floor(randomFraction() * choice.length)]?.apiUrl ?? "";
+    return choice[Math.floor(this.#options.random() * choice.length)]?.apiUrl ?? "";
   }
 
   /** Sends a request to the peer port of another node. Undefined if the node's address isn't known. */

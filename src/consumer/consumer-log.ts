@@ -7,6 +7,7 @@
 
 import { hash } from "node:crypto";
 import type { Clock } from "../host/clock.ts";
+import type { Random } from "../host/random.ts";
 import { invalidField, limitExceeded } from "../model/errors.ts";
 import { shareOf, shareUsed } from "../model/limit-share.ts";
 import type { Limits } from "../model/limits.ts";
@@ -41,6 +42,7 @@ export interface ConsumerLogOptions {
   /** Whether a stream was deleted, which makes its cursors and groups obsolete. */
   readonly isDeleted: (streamId: number) => boolean;
   readonly clock: Pick<Clock, "after" | "monotonicMs">;
+  readonly random: Random;
   /** The time by which records are due. Default: the clock of each `ConsumerGroups`. */
   readonly time?: Pick<AgreedClock, "now"> | undefined;
   /** Replaces the value of `delayed_max`. */

@@ -6,6 +6,7 @@ import fc from "../../test/support/properties.ts";
 import { streamsOf } from "../../test/support/streams.ts";
 import { present } from "../base/assert.ts";
 import { systemClock } from "../host/clock.ts";
+import { systemRandom } from "../host/random.ts";
 import { TailraceError } from "../model/errors.ts";
 import { defaultLimits } from "../model/limits.ts";
 import { AgreedClock } from "../stream/agreed-clock.ts";
@@ -46,6 +47,7 @@ class World {
   /** Replaces the leader with one that has nothing in memory. */
   elect(): [ConsumerLog, ConsumerGroups] {
     this.consumers = new ConsumerLog({
+      random: systemRandom,
       limits: defaultLimits,
       clock: this.clock,
       isDeleted: () => false,

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { MemoryFolder } from "../../test/support/memory-folder.ts";
 import { streamsOf } from "../../test/support/streams.ts";
 import { systemClock } from "../host/clock.ts";
+import { systemRandom } from "../host/random.ts";
 import { defaultLimits } from "../model/limits.ts";
 import { ConsumerLog } from "./consumer-log.ts";
 import { ConsumerGroups } from "./groups.ts";
@@ -10,7 +11,7 @@ import { ConsumerGroups } from "./groups.ts";
 test("new settings keep the leases of a group that a worker creates meanwhile", async () => {
   const log = await (await streamsOf(new MemoryFolder())).cursors();
   const groups = new ConsumerGroups(
-    new ConsumerLog({ limits: defaultLimits, isDeleted: () => false, clock: systemClock }),
+    new ConsumerLog({ random: systemRandom, limits: defaultLimits, isDeleted: () => false, clock: systemClock }),
     systemClock,
   );
   const name = { streamId: 1, stream: "orders", name: "billing" };
@@ -25,7 +26,7 @@ test("new settings keep the leases of a group that a worker creates meanwhile", 
 test("a group created by set() begins at the first record of its stream", async () => {
   const log = await (await streamsOf(new MemoryFolder())).cursors();
   const groups = new ConsumerGroups(
-    new ConsumerLog({ limits: defaultLimits, isDeleted: () => false, clock: systemClock }),
+    new ConsumerLog({ random: systemRandom, limits: defaultLimits, isDeleted: () => false, clock: systemClock }),
     systemClock,
   );
   const name = { streamId: 1, stream: "orders", name: "billing" };

@@ -8,11 +8,12 @@
  * - The heaps over the pages are a cache. They are rebuilt from the pages unless the group has their version.
  * @module
  */
-import { randomInt } from "node:crypto";
+
 import { present } from "../base/assert.ts";
 import { Deadlines } from "../base/deadlines.ts";
 import { RecentValues } from "../base/recent-values.ts";
 import type { Clock } from "../host/clock.ts";
+import type { Random } from "../host/random.ts";
 import { shareOf } from "../model/limit-share.ts";
 import type { Limits } from "../model/limits.ts";
 import { decodePagesOwner, type StoredConsumerGroup } from "../wire/consumer-group.ts";
@@ -45,6 +46,7 @@ const fullCountMaxAgeMs = 1_000;
 export interface PageStoreOptions {
   readonly limits: Pick<Limits, "batchMaxBytes" | "batchMaxRecords" | "clientShareMaxPercent">;
   readonly clock: Pick<Clock, "monotonicMs">;
+  readonly random: Random;
   readonly isDeleted: (streamId: number) => boolean;
   readonly delayedMax: number;
 }
@@ -64,7 +66,7 @@ export class PageStore {
 
   /** The pages of a group, for one transaction. */
   open(values: KeyedValues, groupKey: string, { pages, delayed, owner }: StoredConsumerGroup): Pages {
-    const id = pages?.id ?? randomId();
+    const id = pages?.id ?? randomId(this.#options.random);
     const cached = this.#heaps.get(groupKey);
     const isCurrent = pages !== undefined && cached?.version === pages.version;
     const heaps = isCurrent ? cached : new Heaps(pages?.version ?? 0);
@@ -75,6 +77,7 @@ export class PageStore {
       heaps,
       count: delayed,
       limits: this.#options.limits,
+      random: this.#options.random,
       room: () => this.#room(values, owner),
       stored: (added) => {
         this.#add(owner, added);
@@ -162,6 +165,7 @@ interface PagesOptions {
   readonly heaps: Heaps;
   readonly count: number;
   readonly limits: PageStoreOptions["limits"];
+  readonly random: Random;
   /** How many more records the group may set aside. */
   readonly room: () => number;
   /** Gets the net number of records that the transaction has added. */
@@ -309,7 +313,7 @@ export class Pages {
 
   #change(number: number, change: Change): void {
     // If the transaction is not committed, no stored group has this version, and the heaps are rebuilt.
-    if (this.#changes.size === 0) this.#options.heaps.version = randomId();
+    if (this.#changes.size === 0) this.#options.heaps.version = randomId(this.#options.random);
     this.#changes.set(number, change);
   }
 
@@ -359,6 +363,6 @@ function lowestOffset(records: readonly DelayedRecord[]): number {
 }
 
 /** Random, so that two leaders never choose the same. */
-function randomId(): number {
-  return randomInt(1, 2 ** 48);
+function randomId(random: Random): number {
+  return Math.max(Buffer.from(random.bytes(6)).readUIntBE(0, 6), 1);
 }

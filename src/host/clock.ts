@@ -1,3 +1,5 @@
+import { turnEndQueue } from "./turn-end.ts";
+
 /** The only source of time and timers for the rest of the code. */
 export interface Clock {
   /** Wall time, in whole microseconds since 1970. It may jump. */
@@ -8,13 +10,26 @@ export interface Clock {
   after(delayMs: number, wake: () => void): Timer;
 }
 
+/** A clock, and the turns of the event loop that runs its timers. */
+export interface EventLoop extends Clock {
+  /** Calls `work` after the pending I/O was handled. */
+  nextTurn(work: () => void): void;
+  /**
+   * Calls `work` at the end of this turn. Unlike with `nextTurn`, work that is added at that time runs in the same turn.
+   * So one layer can collect the messages of a turn, and the next one still writes them at once.
+   */
+  atTurnEnd(work: () => void): void;
+}
+
 export interface Timer {
   /** Does nothing if the timer has fired. */
   cancel(): void;
 }
 
+const nextTurn = (work: () => void) => void setImmediate(work);
+
 /** The machine's clock. Its wall time has millisecond precision. */
-export const systemClock: Clock = {
+export const systemClock: EventLoop = {
   nowMicros: () => Date.now() * 1000,
   monotonicMs: () => performance.now(),
   after(delayMs, wake) {
@@ -23,6 +38,8 @@ export const systemClock: Clock = {
     timer.unref();
     return { cancel: () => clearTimeout(timer) };
   },
+  nextTurn,
+  atTurnEnd: turnEndQueue(nextTurn),
 };
 
 /**

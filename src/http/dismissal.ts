@@ -4,7 +4,7 @@
  */
 import type * as net from "node:net";
 import { settlesWithin } from "../base/sleep.ts";
-import type { Clock } from "../host/clock.ts";
+import type { EventLoop } from "../host/clock.ts";
 import type { Http2ServerSocket } from "./http2-server-socket.ts";
 import type { RequestPace } from "./request-pace.ts";
 
@@ -20,7 +20,7 @@ interface Connection {
 }
 
 export interface DismissalOptions {
-  readonly clock: Clock;
+  readonly clock: EventLoop;
   /** Resolves when the last connection has closed. */
   readonly closed: Promise<unknown>;
   /** Only connections with open calls or unread responses outlast this. */
@@ -38,7 +38,7 @@ export async function dismiss(connections: ReadonlySet<Connection>, options: Dis
   while (!(await settlesWithin(clock, closed, checkIntervalMs))) {
     // After a stall, timers run before the requests that arrived meanwhile are read.
     const nowMs = clock.monotonicMs();
-    await new Promise((resolve) => setImmediate(resolve));
+    await new Promise<void>((resolve) => clock.nextTurn(resolve));
     const isOver = nowMs >= endMs;
     // A pool turns to its idle connections once its busy ones have been closed.
     const busyPools = new Set(

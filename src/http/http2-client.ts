@@ -22,7 +22,8 @@ import {
   TlsRequiredError,
 } from "../base/http2-errors.ts";
 import { errorCodeOf } from "../base/thrown.ts";
-import type { Clock, Timer } from "../host/clock.ts";
+import type { EventLoop, Timer } from "../host/clock.ts";
+import type { Sockets } from "../host/host.ts";
 import type { TlsKeys } from "../host/tls-files.ts";
 import { authoritiesOf } from "./authorities.ts";
 import {
@@ -39,7 +40,9 @@ import { type SecuredConnection, trackConnection } from "./secured-connection.ts
 
 /** Options of a client. Times are in milliseconds, and defaults are in parentheses. */
 export interface Http2ClientOptions {
-  readonly clock: Clock;
+  readonly clock: EventLoop;
+  /** Opens the connections without TLS (`node:net`). */
+  readonly sockets?: Sockets;
   /**
    * Time limit for connecting and receiving the server's HTTP/2 settings (10,000). A limit below `handshakeMaxMs` is
    * extended up to that for a server that accepts the connection and seems to be far away.
@@ -133,6 +136,7 @@ const limits: Partial<ClientOptions> = { concurrentStreamsMax: 10_000, streamWin
 const defaults = {
   connectMaxMs: 10_000,
   pingIntervalMs: 5_000,
+  sockets: net,
   lookup: dns.lookup,
   // Larger than a stream's window, so that one unread response can't block the others.
   connectionWindowBytes: 16 << 20,
@@ -456,6 +460,7 @@ class ClientSocket implements ClientEvents {
       if (tls?.connections !== undefined) this.#register(tls.connections, ownCertificate);
       socket.setNoDelay(true);
       this.http2 = new Http2Socket(socket, this.connection, {
+        clock,
         coalescedMax: Number.POSITIVE_INFINITY,
         silentPingsMax,
         onReceived: () => owner.onCapacity(),
@@ -541,8 +546,8 @@ class ClientSocket implements ClientEvents {
   }
 }
 
-function connect(authority: string, { lookup }: Options): net.Socket {
-  return net.connect({ ...endpointOf(authority, 80), lookup });
+function connect(authority: string, { lookup, sockets }: Options): net.Socket {
+  return sockets.connect({ ...endpointOf(authority, 80), lookup });
 }
 
 function connectTls(authority: string, { lookup }: Options, { files, checkServer }: ClientTls): net.Socket {

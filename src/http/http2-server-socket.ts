@@ -4,6 +4,7 @@
  */
 
 import type * as net from "node:net";
+import type { EventLoop } from "../host/clock.ts";
 import type { ConnectionBuffers } from "./connection-buffers.ts";
 import type { Exchange, ExchangeOptions } from "./exchange.ts";
 import type { ConnectionError } from "./http2/errors.ts";
@@ -28,6 +29,7 @@ const blockedBytes = 640 << 10;
 const deliveredMaxBytes = 64 << 10;
 
 export interface Http2ServerSocketOptions extends ExchangeOptions {
+  readonly clock: EventLoop;
   readonly limits: Partial<Http2Options>;
   readonly pace: RequestPace;
   readonly waitingHeads: ConnectionBuffers;
@@ -60,6 +62,7 @@ export class Http2ServerSocket implements ServerEvents {
     this.#options = options;
     this.#connection = new ServerConnection(this, options.limits);
     this.#socket = new Http2Socket(socket, this.#connection, {
+      clock: options.clock,
       coalescedMax,
       silentPingsMax,
       overheadPerTurnMax,

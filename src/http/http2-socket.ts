@@ -3,11 +3,12 @@
  * each turn of the event loop.
  * @module
  */
+
 import type * as net from "node:net";
 import { recycle } from "../base/buffer-pool.ts";
 import { plainBytes } from "../base/bytes.ts";
+import type { EventLoop } from "../host/clock.ts";
 import type { Http2Connection } from "./http2/connection.ts";
-import { atTurnEnd } from "./turn-end.ts";
 
 type Connection = Pick<
   Http2Connection,
@@ -15,6 +16,7 @@ type Connection = Pick<
 >;
 
 export interface Http2SocketOptions {
+  readonly clock: EventLoop;
   /**
    * After this many calls to `flushSoon`, output is written at once, so that the other side can start processing it.
    */
@@ -114,7 +116,7 @@ export class Http2Socket {
     if (++this.#unwritten >= this.#options.coalescedMax && !this.#isBusy) this.#flush();
     if (this.#isFlushDue) return;
     this.#isFlushDue = true;
-    atTurnEnd(() => {
+    this.#options.clock.atTurnEnd(() => {
       this.#isFlushDue = false;
       this.#flush();
     });
@@ -140,7 +142,7 @@ export class Http2Socket {
     this.flushSoon();
     if (connection.hasBacklog) {
       this.#socket.pause();
-      setImmediate(() => this.#receive(undefined));
+      this.#options.clock.nextTurn(() => this.#receive(undefined));
     } else if (bytes === undefined) {
       this.#socket.resume();
       if (this.#hasInputEnded) onInputEnd?.();

@@ -7,7 +7,8 @@ import * as net from "node:net";
 import { HintedError } from "../base/hinted-error.ts";
 import { writeHostPort } from "../base/host-port.ts";
 import { errorCodeOf, errorMessageOf } from "../base/thrown.ts";
-import type { Clock } from "../host/clock.ts";
+import type { EventLoop } from "../host/clock.ts";
+import type { Sockets } from "../host/host.ts";
 
 /** The port can't be opened. */
 export class ListenError extends HintedError {
@@ -38,11 +39,13 @@ export async function openServers(
   host: string,
   port: number,
   accept: (socket: net.Socket) => void,
+  sockets: Sockets = net,
 ): Promise<OpenServers> {
+  const create = () => sockets.createServer({ noDelay: true, keepAlive: true, keepAliveInitialDelay: 30_000 }, accept);
   const addresses = await addressesOf(host, port);
   for (let attempt = 1; ; attempt++) {
     try {
-      return await listenOn(addresses, host, port, accept);
+      return await listenOn(addresses, host, port, create);
     } catch (error) {
       const isTaken = error instanceof PortInUseError;
       if (!isTaken || port !== 0 || attempt === freePortAttemptsMax) throw error;
@@ -54,14 +57,14 @@ async function listenOn(
   addresses: readonly string[],
   host: string,
   wantedPort: number,
-  accept: (socket: net.Socket) => void,
+  create: () => net.Server,
 ): Promise<OpenServers> {
   const servers: net.Server[] = [];
   const opened: string[] = [];
   let port = wantedPort;
   let missing: ListenError | undefined;
   for (const address of addresses) {
-    const server = net.createServer({ noDelay: true, keepAlive: true, keepAliveInitialDelay: 30_000 }, accept);
+    const server = create();
     try {
       port = await open(server, address, port, host);
       servers.push(server);
@@ -135,12 +138,12 @@ const acceptsMaxMs = 250;
  * Resolves at a good moment to close the servers: after a short turn of the event loop without a new connection. The
  * kernel resets connections that wait to be accepted, and their clients may have sent requests already.
  */
-export async function afterPendingAccepts(servers: readonly net.Server[], clock: Clock): Promise<void> {
+export async function afterPendingAccepts(servers: readonly net.Server[], clock: EventLoop): Promise<void> {
   let isBusy = servers.length > 0;
   const accepted = () => {
     isBusy = true;
   };
-  const nextTurn = () => new Promise((resolve) => setImmediate(resolve));
+  const nextTurn = () => new Promise<void>((resolve) => clock.nextTurn(resolve));
   for (const server of servers) server.on("connection", accepted);
   const endMs = clock.monotonicMs() + acceptsMaxMs;
   // The rest of the current turn may not poll the sockets.

@@ -13,7 +13,7 @@ import { data, frame, headers, number, settings } from "../../test/support/http2
 import { ManualClock } from "../../test/support/manual-clock.ts";
 import { until } from "../../test/support/until.ts";
 import { Http2Socket } from "../../test/transport/support/http2.ts";
-import { type Clock, systemClock } from "../host/clock.ts";
+import { type EventLoop, systemClock } from "../host/clock.ts";
 import { TlsFiles } from "../host/tls-files.ts";
 import { LogService } from "../wire/gen/tailrace/v1/log_pb.ts";
 import type { Exchange } from "./exchange.ts";
@@ -61,7 +61,7 @@ async function upload(url: string, version: string, body: Uint8Array<ArrayBuffer
 async function withClient(
   listener: (exchange: Exchange) => void,
   body: (client: Http2Socket, port: Port) => Promise<void>,
-  clock: Clock = systemClock,
+  clock: EventLoop = systemClock,
   options: Pick<PortOptions, "keepsHttp2"> = {},
 ): Promise<void> {
   const port = new Port({

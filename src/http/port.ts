@@ -11,7 +11,8 @@ import { every } from "../base/every.ts";
 import { writeHostPort } from "../base/host-port.ts";
 import { sleep } from "../base/sleep.ts";
 import { errorCodeOf } from "../base/thrown.ts";
-import type { Clock, Timer } from "../host/clock.ts";
+import type { EventLoop, Timer } from "../host/clock.ts";
+import type { Sockets } from "../host/host.ts";
 import type { TrustedProxies } from "../host/trusted-proxies.ts";
 import { stalledAfterMs } from "../model/client-share.ts";
 import { type Authorities, authoritiesOf } from "./authorities.ts";
@@ -158,6 +159,9 @@ const lostConnectionCodes = ["ECONNRESET", "EPIPE", "ETIMEDOUT", "ECONNABORTED"]
 
 /** Dependencies and settings of a port. */
 export interface PortOptions extends Omit<ExchangeOptions, "isStopping"> {
+  readonly clock: EventLoop;
+  /** Default: those of the runtime. */
+  readonly sockets?: Sockets | undefined;
   readonly settings: PortSettings;
   /** Serves each request. */
   readonly listener: (exchange: Exchange) => void;
@@ -184,7 +188,7 @@ const enteringMax = 512;
 
 export class Port {
   readonly #settings: PortSettings;
-  readonly #clock: Clock;
+  readonly #clock: EventLoop;
   readonly #options: PortOptions;
   /** One server for each address. */
   #servers: readonly net.Server[] = [];
@@ -213,7 +217,7 @@ export class Port {
     this.#waitingHeads = new ConnectionBuffers(clock, waitingHeadsLimits);
     this.#blockedOutput = new ConnectionBuffers(clock, blockedOutputLimits);
     this.#http1 = this.#createHttp1();
-    this.#tls = tls && new TlsFront(tls, (secured) => this.#startSecured(secured), onTlsFailure);
+    this.#tls = tls && new TlsFront(tls, (secured) => this.#startSecured(secured), onTlsFailure, clock);
     tls?.files.onChange(() => this.#closeUntrusted(authoritiesOf(tls.files.keys)));
   }
 
@@ -223,7 +227,8 @@ export class Port {
 
   /** Opens the port on all addresses of the host. Port 0 picks a port that is free on each of them. */
   async listen(host: string, wantedPort: number): Promise<Address> {
-    const { servers, port, addresses } = await openServers(host, wantedPort, (socket) => this.#accept(socket));
+    const accept = (socket: net.Socket) => this.#accept(socket);
+    const { servers, port, addresses } = await openServers(host, wantedPort, accept, this.#options.sockets);
     this.#servers = servers;
     this.#startSweeps();
     return { host, port, url: `${this.#tls ? "https" : "http"}://${writeHostPort({ host, port })}`, addresses };
@@ -309,7 +314,7 @@ export class Port {
     const isFull = this.#connections.size >= this.#settings.connectionsMax;
     const mayWait = this.#entering.length < Math.min(enteringMax, this.#settings.connectionsMax);
     if (!isFull || !mayWait || !this.#isProxy(socket.remoteAddress ?? "")) this.#enter(socket);
-    else if (this.#entering.push(socket) === 1) setImmediate(this.#enterNext);
+    else if (this.#entering.push(socket) === 1) this.#clock.nextTurn(this.#enterNext);
   }
 
   /**
@@ -318,7 +323,7 @@ export class Port {
    */
   readonly #enterNext = (): void => {
     const socket = this.#entering.shift();
-    if (this.#entering.length > 0) setImmediate(this.#enterNext);
+    if (this.#entering.length > 0) this.#clock.nextTurn(this.#enterNext);
     if (this.#closed !== undefined) socket?.destroy();
     else if (socket?.destroyed === false) this.#enter(socket);
   };

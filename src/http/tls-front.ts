@@ -3,10 +3,12 @@
  * chose.
  * @module
  */
+
 import { constants, X509Certificate } from "node:crypto";
 import type * as net from "node:net";
 import * as tls from "node:tls";
 import { Semaphore } from "../base/semaphore.ts";
+import type { EventLoop } from "../host/clock.ts";
 import type { TlsFiles } from "../host/tls-files.ts";
 import { type Authorities, authoritiesOf } from "./authorities.ts";
 import { namesIn } from "./certificate-names.ts";
@@ -72,6 +74,7 @@ export class TlsFront {
   readonly isRequired: boolean;
   readonly #files: TlsFrontOptions["files"];
   readonly #server: tls.Server;
+  readonly #loop: EventLoop;
   readonly #turns = new Semaphore(handshakesPerTurn);
   /** Accepted TCP sockets, by the client's address and port. */
   readonly #accepted = new Map<string, Pick<AcceptedTls, "accepted" | "ownCertificate">>();
@@ -83,7 +86,9 @@ export class TlsFront {
     { files, isRequired }: TlsFrontOptions,
     onSecured: (connection: AcceptedTls) => void,
     onFailure: OnTlsFailure,
+    loop: EventLoop,
   ) {
+    this.#loop = loop;
     this.isRequired = isRequired;
     this.#files = files;
     const hasAuthority = files.keys.ca !== undefined;
@@ -130,7 +135,7 @@ export class TlsFront {
     socket.once("close", () => this.#accepted.delete(address));
     void this.#turns.acquire(remote).then(() => {
       if (socket.destroyed) return this.#turns.release();
-      setImmediate(() => this.#turns.release());
+      this.#loop.nextTurn(() => this.#turns.release());
       this.#server.emit("connection", socket);
     });
   }

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextPass } from "node:timers/promises";
+import { systemClock } from "../host/clock.ts";
 import type { Lane } from "../model/turn-lane.ts";
 import { activeMs } from "./active-clients.ts";
 import { quantumMs, roundMaxMs, soleQuantumMs, stepEstimateMs, Turns, type TurnTaker, userBurstMs } from "./turns.ts";
@@ -20,7 +21,10 @@ function newThread(clientShareMaxPercent = 25) {
     });
     return { cancel: () => clearImmediate(timer) };
   };
-  const turns = new Turns({ nowMicros: () => 0, monotonicMs: () => nowMs, after }, { clientShareMaxPercent });
+  const turns = new Turns(
+    { ...systemClock, nowMicros: () => 0, monotonicMs: () => nowMs, after },
+    { clientShareMaxPercent },
+  );
   const done: string[] = [];
   const take = (clientName: string, lane?: Lane) => turns.take(takerOf(clientName), 0, lane);
   const step = async (client: string, costMs: number, name = client, lane?: Lane) => {

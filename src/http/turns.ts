@@ -11,7 +11,7 @@
 
 import { nextTick } from "node:process";
 import { setNewest } from "../base/bounded-map.ts";
-import type { Clock, Timer } from "../host/clock.ts";
+import type { EventLoop, Timer } from "../host/clock.ts";
 import type { Limits } from "../model/limits.ts";
 import type { Lane } from "../model/turn-lane.ts";
 import { ActiveClients } from "./active-clients.ts";
@@ -77,7 +77,7 @@ export class Turns {
   readonly clients = new ActiveClients();
   /** The number of steps that have had to wait. */
   waitedCount = 0;
-  readonly #clock: Clock;
+  readonly #clock: EventLoop;
   readonly #userShare: number;
   readonly #accounts: Record<Lane, Map<string, Account>> = { calls: new Map(), bulk: new Map(), probes: new Map() };
   /** The first account is served next. */
@@ -94,7 +94,7 @@ export class Turns {
   /** Set while only resting users wait. */
   #restTimer: Timer | undefined;
 
-  constructor(clock: Clock, { clientShareMaxPercent }: Pick<Limits, "clientShareMaxPercent">) {
+  constructor(clock: EventLoop, { clientShareMaxPercent }: Pick<Limits, "clientShareMaxPercent">) {
     this.#userShare =
       clientShareMaxPercent < 100 ? (measuredPart * clientShareMaxPercent) / 100 : Number.POSITIVE_INFINITY;
     this.#clock = clock;
@@ -155,7 +155,7 @@ export class Turns {
     const nowMs = this.#charge();
     if (this.#roundEndMs === undefined) {
       this.#roundEndMs = nowMs + roundMaxMs;
-      setImmediate(this.#endRound);
+      this.#clock.nextTurn(this.#endRound);
     }
     return nowMs;
   }
@@ -261,7 +261,7 @@ export class Turns {
     }
     this.#roundEndMs = nowMs + roundMaxMs;
     // The output of the last round is written first.
-    setImmediate(() => void this.#resumeWaiting());
+    this.#clock.nextTurn(() => void this.#resumeWaiting());
   }
 
   async #resumeWaiting(): Promise<void> {
@@ -284,7 +284,7 @@ export class Turns {
       if (queues.some(({ size }) => size > 0)) this.#waiting.set(account, queues);
     }
     this.#resumed = undefined;
-    setImmediate(this.#endRound);
+    this.#clock.nextTurn(this.#endRound);
   }
 }
 

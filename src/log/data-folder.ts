@@ -252,6 +252,10 @@ class OpenFolder implements RepairableFolder, JournalHost {
     return folder;
   }
 
+  get corruptLogs(): number {
+    return this.#context.activeLogs.corruptCount;
+  }
+
   get metrics(): LogMetrics {
     const { counters, activeLogs } = this.#context;
     return {

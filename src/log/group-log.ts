@@ -559,6 +559,7 @@ export class JournaledLog implements GroupLog {
     // Rejects further appends.
     state.corruption = why;
     this.#corruptionFromRead = why;
+    this.#context.activeLogs.corrupted(this);
     this.#context.corrupted(state.group, why);
     this.#corruptionListeners?.call();
   }

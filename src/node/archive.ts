@@ -5,22 +5,26 @@
 
 import * as path from "node:path";
 import { ArchiveError } from "../archive/archive-error.ts";
-import { openStore } from "../archive/open-store.ts";
 import type { OpenStore } from "../archive/store.ts";
 import { isBucket } from "../model/archive-location.ts";
 import { ServedArchive, type ServedArchiveOptions } from "../server/service/archive/served-archive.ts";
+import type { NodeHost } from "./host.ts";
 import type { ArchiveOptions, NodeOptions } from "./options.ts";
 import type { DisposalStack } from "./shutdown.ts";
 import { StartError } from "./start-checks.ts";
 
 interface Dependencies extends Pick<ServedArchiveOptions, "logger" | "status" | "fault" | "time"> {
+  readonly host: NodeHost;
   readonly options: NodeOptions;
   readonly disposal: DisposalStack;
 }
 
 /** @throws {StartError} */
-export function openArchive(archive: ArchiveOptions, { options, disposal, ...shared }: Dependencies): ServedArchive {
-  const store = openArchiveStore(archive, options.dataFolder);
+export async function openArchive(
+  archive: ArchiveOptions,
+  { options, disposal, ...shared }: Dependencies,
+): Promise<ServedArchive> {
+  const store = await openArchiveStore(archive, options.dataFolder, shared.host);
   const served = new ServedArchive({ ...archive, ...shared, store, isInCluster: options.cluster !== undefined });
   disposal.defer("archive", () => {
     served.live.stop();
@@ -30,7 +34,11 @@ export function openArchive(archive: ArchiveOptions, { options, disposal, ...sha
 }
 
 /** Makes no request, so a node starts while its bucket is down. @throws {StartError} */
-export function openArchiveStore({ location }: ArchiveOptions, dataFolder: string): OpenStore {
+export async function openArchiveStore(
+  { location }: ArchiveOptions,
+  dataFolder: string,
+  host: NodeHost,
+): Promise<OpenStore> {
   if (!isBucket(location) && `${path.resolve(location)}/`.startsWith(`${path.resolve(dataFolder)}/`)) {
     throw new StartError(
       `Cannot keep the archive at ${location}, which is inside the data folder`,
@@ -38,7 +46,7 @@ export function openArchiveStore({ location }: ArchiveOptions, dataFolder: strin
     );
   }
   try {
-    return openStore(location, { usedBy: "node" });
+    return await host.openStore(location);
   } catch (error) {
     if (!(error instanceof ArchiveError)) throw error;
     const { why, hint } = error.words;

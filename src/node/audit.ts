@@ -2,8 +2,6 @@
  * The audit log of a node. It takes entries from the first call on, and queues them until there are streams.
  * @module
  */
-import { systemClock } from "../host/clock.ts";
-import { systemRandom } from "../host/random.ts";
 import type { ClusterStreams } from "../routing/cluster-streams.ts";
 import { AuditLog } from "../server/service/audit/audit-log.ts";
 import { type AuditAppend, AuditStream } from "../server/service/audit/audit-stream.ts";
@@ -17,20 +15,20 @@ export interface NodeAudit {
   begin(append: AuditAppend): void;
 }
 
-export function openAudit({ logger, registry, status, disposal }: NodeContext): NodeAudit {
+export function openAudit({ host, logger, registry, status, disposal }: NodeContext): NodeAudit {
   let begin: NodeAudit["begin"] = () => {};
   const started = new Promise<AuditAppend>((resolve) => {
     begin = resolve;
   });
   const stream = new AuditStream({
-    clock: systemClock,
+    clock: host.clock,
     logger,
-    producerId: () => systemRandom.bytes(16),
+    producerId: () => host.random.bytes(16),
     append: async (payload, producer) => await (await started)(payload, producer),
   });
   registerAuditMetric(registry, () => stream.dropped);
   const log = new AuditLog({
-    clock: systemClock,
+    clock: host.clock,
     logger,
     node: () => status.nodeId,
     store: (entry) => stream.add(entry),

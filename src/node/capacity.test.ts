@@ -5,6 +5,7 @@ import * as path from "node:path";
 import { after, test } from "node:test";
 import { systemClock } from "../host/clock.ts";
 import { systemHash } from "../host/hash.ts";
+import { systemHost } from "../host/host.ts";
 import { nodeDisk } from "../host/node-disk.ts";
 import { systemRandom } from "../host/random.ts";
 import { openDataFolder } from "../log/data-folder.ts";
@@ -22,7 +23,7 @@ after(() => fs.rmSync(root, { recursive: true, force: true }));
 const mebibyte = 1 << 20;
 
 function wanted(streamsMax: number, log: NodeOptions["log"] = {}): WantedCapacity {
-  const settings = checkedSettings({ dataFolder: root, limits: { streamsMax }, log });
+  const settings = checkedSettings({ dataFolder: root, limits: { streamsMax }, log }, systemHost);
   return { streamsMax, isInCluster: true, log: settings.log };
 }
 

@@ -7,11 +7,8 @@ import { hex } from "../base/units.ts";
 import { joinCluster } from "../cluster/start/join.ts";
 import type { Listening } from "../cluster/start/listen.ts";
 import { type Replicating, startReplication } from "../cluster/start/replicate.ts";
-import { systemClock } from "../host/clock.ts";
 import { collectAfterEach } from "../host/garbage.ts";
 import { systemHash } from "../host/hash.ts";
-import { nodeDisk } from "../host/node-disk.ts";
-import { systemRandom } from "../host/random.ts";
 import type { DataFolder } from "../log/state/types.ts";
 import { readCopyRecord } from "../membership/bootstrap-file.ts";
 import { outdatedError } from "../membership/outdated-folder.ts";
@@ -36,8 +33,8 @@ export interface Catalogue {
 
 /** @throws {DataFolderError} The catalogue can't be read, or the node must stay out of its cluster. */
 export async function openCatalogue(context: NodeContext, ports: Ports, { folder }: Storage): Promise<Catalogue> {
-  const { options, logger, status, limits, defaults, createOnAppend, archive, disposal } = context;
-  if (!ports.peers) await checkNotOutdated(context.dataFolder, folder);
+  const { host, options, logger, status, limits, defaults, createOnAppend, archive, disposal } = context;
+  if (!ports.peers) await checkNotOutdated(context, folder);
   const replicating = ports.peers && (await join(ports.peers, folder, ports));
   const useFeature: UseFeature = (feature, action) =>
     replicating
@@ -47,7 +44,7 @@ export async function openCatalogue(context: NodeContext, ports: Ports, { folder
     logs: replicating?.logs ?? new StandaloneReplicas(folder, limits),
     limits,
     defaults,
-    clock: systemClock,
+    clock: host.clock,
     broken: context.fault.raise,
     useFeature,
     acceptsCalls: ports.api.acceptsCalls,
@@ -62,8 +59,8 @@ export async function openCatalogue(context: NodeContext, ports: Ports, { folder
     createOnAppend,
     nearLimit: (usedBytes, maxBytes) => warnOfUsage(logger, usedBytes, maxBytes),
     retentionIntervalMs: options.retentionIntervalMs ?? 10_000,
-    clusterId: () => systemRandom.bytes(16),
-    nowMicros: systemClock.nowMicros,
+    clusterId: () => host.random.bytes(16),
+    nowMicros: host.clock.nowMicros,
     creatorLevel: currentLevel,
   });
   archive?.follow(streams);
@@ -74,8 +71,11 @@ export async function openCatalogue(context: NodeContext, ports: Ports, { folder
 }
 
 /** A standalone node meets no other node, but an earlier start with a peer port may have. */
-async function checkNotOutdated(path: string, { nodeId, diskId }: DataFolder): Promise<void> {
-  const copy = await readCopyRecord(path, nodeDisk(), systemHash);
+async function checkNotOutdated(
+  { host, dataFolder: path }: NodeContext,
+  { nodeId, diskId }: DataFolder,
+): Promise<void> {
+  const copy = await readCopyRecord(path, host.disk, systemHash);
   if (copy?.isOutdated && copy.diskId === hex(diskId)) throw outdatedError({ folder: path, nodeId }, copy.original);
 }
 

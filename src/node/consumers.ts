@@ -13,21 +13,21 @@ import { Push } from "../push/push.ts";
 import { PushOwners } from "../server/service/auth/push-owners.ts";
 import type { ApiContext, Consumers } from "../server/service/context.ts";
 
-interface Dependencies extends Pick<ApiContext, "state" | "limits" | "clock" | "agreedMicros"> {
+interface Dependencies extends Pick<ApiContext, "state" | "limits" | "clock" | "random" | "agreedMicros"> {
   readonly budgets: MemoryBudgets;
   /** The time by which records are due. Default: that of `clock`. */
   readonly time?: ConsumerLogOptions["time"];
 }
 
 export function createConsumers(
-  { state, limits, clock, agreedMicros, budgets, time }: Dependencies,
+  { state, limits, clock, random, agreedMicros, budgets, time }: Dependencies,
   { permissions, openCalls, callers }: Pick<ApiContext, "permissions" | "openCalls" | "callers">,
 ): Consumers {
   const isDeleted = (id: number) => {
     const now = state();
     return now.kind === "serving" && now.streams.isDeleted(id);
   };
-  const consumers = new ConsumerLog({ time, limits, clock, isDeleted });
+  const consumers = new ConsumerLog({ time, limits, clock, random, isDeleted });
   const push = new Push({
     consumers,
     groups: new ConsumerGroups(consumers, clock, "push"),

@@ -5,11 +5,12 @@
  */
 
 import { pino } from "pino";
-import { holdProcess, systemClock } from "../host/clock.ts";
+import { holdProcess } from "../host/clock.ts";
 import { openCatalogue } from "./cluster.ts";
 import { createConsumers } from "./consumers.ts";
 import { createContext, type NodeContext } from "./context.ts";
 import { openCredentials } from "./credentials.ts";
+import { type NodeHost, systemNodeHost } from "./host.ts";
 import type { NodeOptions, TailraceNode } from "./options.ts";
 import { enforcePolicy } from "./policy.ts";
 import { createGuard, openPorts } from "./ports.ts";
@@ -26,30 +27,44 @@ const defaultShutdownGraceMs = 25_000;
  * of recovery.
  * @throws {StartError | ListenError | DataFolderError} The node can't start. Each error has a hint in `todo`.
  */
-export async function createNode(options: NodeOptions): Promise<TailraceNode> {
+export function createNode(options: NodeOptions): Promise<TailraceNode> {
+  return createNodeOn(systemNodeHost, options);
+}
+
+export async function createNodeOn(host: NodeHost, options: NodeOptions): Promise<TailraceNode> {
   const logger = options.logger ?? pino({ level: "warn" }, { write: (line) => process.stderr.write(line) });
   const status = new NodeStatus();
-  const disposal = new DisposalStack();
+  const disposal = new DisposalStack(host.clock);
   // Keeps the process alive: a node without a port may have nothing pending but its timers.
   disposal.defer("process", holdProcess());
   try {
-    const context = await createContext({ options, logger, status, disposal });
+    const context = await createContext({ host, options, logger, status, disposal });
     return runningNode(context, await runStages(context));
   } catch (error) {
     status.fail("the node could not start");
     // The caller needs the reason why the start failed, not a later error.
-    await disposal.dispose(failedStartLimits()).catch((err) => logger.error({ err }, "Cannot undo the failed start"));
+    await disposal
+      .dispose(failedStartLimits(host.clock))
+      .catch((err) => logger.error({ err }, "Cannot undo the failed start"));
     throw error;
   }
 }
 
 async function runStages(context: NodeContext): Promise<Service> {
-  const { options, logger, status, limits, budgets, time, disposal } = context;
-  const credentials = await openCredentials({ ...options, logger });
+  const { host, options, logger, status, limits, budgets, time, disposal } = context;
+  const credentials = await openCredentials({ ...options, logger }, host);
   disposal.defer("background", () => credentials.close());
-  const guard = createGuard(context, credentials);
+  const guard = await createGuard(context, credentials);
   const consumers = createConsumers(
-    { state: () => status.state, limits, budgets, clock: systemClock, time, agreedMicros: time.correctedMicros },
+    {
+      state: () => status.state,
+      limits,
+      budgets,
+      clock: host.clock,
+      random: host.random,
+      time,
+      agreedMicros: time.correctedMicros,
+    },
     guard,
   );
   // The ports come first, so that a port in use is detected before the data folder is touched.
@@ -64,7 +79,10 @@ async function runStages(context: NodeContext): Promise<Service> {
   }
 }
 
-function runningNode({ options, logger, status, disposal, dataFolder }: NodeContext, service: Service): TailraceNode {
+function runningNode(
+  { host, options, logger, status, disposal, dataFolder }: NodeContext,
+  service: Service,
+): TailraceNode {
   const { app, url, addresses, ready, failed, cluster } = service;
   const prepareToStop = () => {
     if (status.isStopping) return;
@@ -78,7 +96,7 @@ function runningNode({ options, logger, status, disposal, dataFolder }: NodeCont
   const stop = async () => {
     status.beginStopping();
     logger.info("Stopping: open calls can finish, and clients are asked to leave");
-    const limits = stopLimits(options.shutdownGraceMs ?? defaultShutdownGraceMs, () => cluster?.giveUp());
+    const limits = stopLimits(host.clock, options.shutdownGraceMs ?? defaultShutdownGraceMs, () => cluster?.giveUp());
     logger.info({ stepsMs: await disposal.dispose(limits) }, "Stopped");
   };
   let stopped: Promise<void> | undefined;

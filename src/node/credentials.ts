@@ -2,11 +2,11 @@
  * The stage that reads the node's certificates and key sets. `tailrace doctor` runs it too.
  * @module
  */
+
 import type { Logger } from "pino";
 import { issuerKeysOf, type JwtSettings, JwtVerifier } from "../access/jwt.ts";
 import type { TlsOptions } from "../base/tls-options.ts";
-import { systemClock } from "../host/clock.ts";
-import { lookupToConnect } from "../host/name-lookup.ts";
+import type { Host } from "../host/host.ts";
 import { type CertificateUse, type TlsFileError, TlsFiles } from "../host/tls-files.ts";
 import { withoutKeys } from "../server/service/auth/security-notices.ts";
 import type { NodeOptions } from "./options.ts";
@@ -26,7 +26,7 @@ export interface Credentials {
 }
 
 /** @throws {TlsFileError | StartError} A file can't be used. */
-export async function openCredentials(options: NodeOptions & { logger: Logger }): Promise<Credentials> {
+export async function openCredentials(options: NodeOptions & { logger: Logger }, host: Host): Promise<Credentials> {
   const { tls, cluster, tokens, logger } = options;
   const opened: { close(): void }[] = [];
   const close = () => {
@@ -35,7 +35,7 @@ export async function openCredentials(options: NodeOptions & { logger: Logger })
   const openTls = async ({ isRequired = true, ...paths }: TlsOptions, use: CertificateUse): Promise<OpenTls> => {
     const onUnusable = ({ message, todo }: TlsFileError) =>
       logger.error(`Ignoring the changed certificate files: ${message}. ${todo}`);
-    const files = await TlsFiles.open(paths, { clock: systemClock, use, onUnusable });
+    const files = await TlsFiles.open(paths, { clock: host.clock, use, onUnusable });
     opened.push(files);
     const connections = use === "peer" ? "connections between nodes" : "client connections";
     files.onChange((changed) => logger.info(`New ${connections} use the changed ${changed.join(", ")}`));
@@ -45,7 +45,7 @@ export async function openCredentials(options: NodeOptions & { logger: Logger })
     return {
       tls: tls && (await openTls(tls, "server")),
       peerTls: cluster?.peerTls && (await openTls(cluster.peerTls, "peer")),
-      tokens: tokens && (await openTokens(tokens, (verifier) => opened.push(verifier))),
+      tokens: tokens && (await openTokens(tokens, host, (verifier) => opened.push(verifier))),
       close,
     };
   } catch (error) {
@@ -59,10 +59,14 @@ export async function openCredentials(options: NodeOptions & { logger: Logger })
  * unusable key file prevents startup, because that is a configuration error.
  * @throws {StartError}
  */
-async function openTokens(settings: JwtSettings, opened: (verifier: JwtVerifier) => void): Promise<JwtVerifier> {
+async function openTokens(
+  settings: JwtSettings,
+  host: Host,
+  opened: (verifier: JwtVerifier) => void,
+): Promise<JwtVerifier> {
   let verifier: JwtVerifier;
   try {
-    verifier = new JwtVerifier(settings, { clock: systemClock, lookup: lookupToConnect });
+    verifier = new JwtVerifier(settings, { clock: host.clock, lookup: host.network.lookup });
   } catch (error) {
     if (!(error instanceof RangeError)) throw error;
     throw new StartError(`Cannot accept tokens: ${error.message}`, "Change the flags that begin with --jwt");

@@ -34,7 +34,7 @@ export function servingHealth(folder: DataFolder, degradedFor: string | undefine
     return { kind: "degraded", why: `its journal is corrupt (${journalCorruption}). ${corruptJournalAdvice}` };
   if (folder.isSnapshotFull) return { kind: "degraded", why: snapshotFull };
   if (degradedFor !== undefined) return { kind: "degraded", why: degradedFor };
-  const corruptCount = folder.metrics.corruptLogs;
+  const corruptCount = folder.corruptLogs;
   if (corruptCount === 0) return { kind: "serving" };
   return {
     kind: "degraded",

@@ -2,8 +2,9 @@
  * A node's log messages about its data folder and about fatal errors.
  * @module
  */
+
 import type { Logger } from "pino";
-import { costlyFileSystem } from "../host/file-system.ts";
+import type { Host } from "../host/host.ts";
 import { isOutOfMemory, outOfMemoryMessage } from "../host/out-of-memory.ts";
 import type { DataFolder } from "../log/state/types.ts";
 import { diskAdvice, freeSpaceReserve } from "../model/disk-advice.ts";
@@ -43,8 +44,8 @@ export function logStart(folder: DataFolder, streams: LocalStreams, logger: Logg
   }
 }
 
-export function warnOfFileSystem(dataFolder: string, logger: Logger): void {
-  const costly = costlyFileSystem(dataFolder);
+export function warnOfFileSystem(host: Host, dataFolder: string, logger: Logger): void {
+  const costly = host.costlyFileSystem(dataFolder);
   if (costly === undefined) return;
   logger.warn({ dataFolder, fileSystem: costly.name }, `The data folder is on ${costly.name}: ${costly.cost}`);
 }

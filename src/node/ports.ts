@@ -5,11 +5,9 @@
 
 import { version } from "../base/version.ts";
 import { type Listening, listenForPeers } from "../cluster/start/listen.ts";
-import { systemClock } from "../host/clock.ts";
 import { collectAfterBytes } from "../host/garbage.ts";
 import { inspectionOf } from "../host/inspection.ts";
 import { LogLevel } from "../host/log-level.ts";
-import { memoryLimitBytes } from "../host/memory-limit.ts";
 import type { Address } from "../http/port.ts";
 import { plainLocation } from "../model/archive-location.ts";
 import type { ServerHealth, SharedOptions } from "../routing/cluster-view.ts";
@@ -75,16 +73,23 @@ export async function openPorts(
 }
 
 /** If the cluster may have an access policy, the guard allows nothing until the stage `policy` has read it. */
-export function createGuard(context: NodeContext, { tls, tokens, peerTls }: Credentials): Guard {
-  const { options, logger, dataFolder, disposal } = context;
+export async function createGuard(context: NodeContext, { tls, tokens, peerTls }: Credentials): Promise<Guard> {
+  const { host, options, logger, dataFolder, disposal } = context;
   const checked = { certificates: options.tls?.ca !== undefined, tokens: tokens !== undefined };
-  const permissions = new Permissions(checked, systemClock);
+  const permissions = new Permissions(checked, host.clock);
   const isSecured = checked.certificates || checked.tokens || peerTls !== undefined;
-  const policy = new PolicyWatch({ dataFolder, isSecured, permissions, clock: systemClock, logger });
+  const policy = await PolicyWatch.open({
+    disk: host.disk,
+    dataFolder,
+    isSecured,
+    permissions,
+    clock: host.clock,
+    logger,
+  });
   disposal.defer("background", () => policy.stop());
-  const openCalls = new OpenCalls(systemClock, permissions);
+  const openCalls = new OpenCalls(host.clock, permissions);
   const acceptsCertificates = tls?.files.keys.ca !== undefined;
-  const callers = new Callers({ clock: systemClock, acceptsCertificates, tokens, permissions, openCalls });
+  const callers = new Callers({ clock: host.clock, acceptsCertificates, tokens, permissions, openCalls });
   return { permissions, policy, openCalls, callers, audit: openAudit(context) };
 }
 
@@ -94,7 +99,7 @@ async function openApiPort(
   guard: Guard,
   consumers: Consumers,
 ): Promise<ApiPort> {
-  const { options, logger, registry, status, disposal } = context;
+  const { host, options, logger, registry, status, disposal } = context;
   const { tls, peerTls, tokens } = credentials;
   const api = apiOf(context, credentials, guard, consumers);
   const address = options.listen === undefined ? noAddress : await api.listen(options.listen);
@@ -109,7 +114,7 @@ async function openApiPort(
       accepted: options.insecure ?? { noTls: false, noAuthentication: false },
       tokens,
       permissions: guard.permissions,
-      clock: systemClock,
+      clock: host.clock,
       logger,
     },
     registry,
@@ -140,7 +145,7 @@ function apiOf(
   { permissions, openCalls, callers, audit }: Guard,
   consumers: Consumers,
 ): Api {
-  const { options, logger, registry, status, limits, proxies, proxyProtocolFrom, tracer } = context;
+  const { host, options, logger, registry, status, limits, proxies, proxyProtocolFrom, tracer } = context;
   // Bodies count until they are written. So a client's share of their memory is also its share of the append queue.
   const requestBodiesMaxBytes = Math.max(limits.appendQueueMaxBytes, 4 * limits.requestMaxBytes);
   const settings = { requestBodiesMaxBytes, ...options.api };
@@ -151,7 +156,9 @@ function apiOf(
     state: () => status.state,
     limits,
     newStreamSettings: context.createOnAppend ? context.defaults : undefined,
-    clock: systemClock,
+    clock: host.clock,
+    random: host.random,
+    sockets: host.network,
     agreedMicros: context.time.correctedMicros,
     consumers,
     logger,
@@ -168,16 +175,16 @@ function apiOf(
     proxyProtocolFrom,
     allocated: collectAfterBytes(garbageMaxBytes),
     // Bulk appends are faster without these collections, so a node with more memory runs fewer.
-    received: collectAfterBytes(memoryLimitBytes() / 32),
+    received: collectAfterBytes(host.memoryLimitBytes() / 32),
     audit: audit.log,
     tracer,
     debug: {
       nodeId: () => status.nodeId,
       version,
-      started: { micros: systemClock.nowMicros(), monotonicMs: systemClock.monotonicMs() },
+      started: { micros: host.clock.nowMicros(), monotonicMs: host.clock.monotonicMs() },
       registry,
       inspection: inspectionOf(context.dataFolder),
-      logLevel: options.debug?.logLevel ?? new LogLevel(logger, systemClock),
+      logLevel: options.debug?.logLevel ?? new LogLevel(logger, host.clock),
       recentLog: options.debug?.recentLog,
       settings: options.debug?.settings,
     },
@@ -192,6 +199,7 @@ async function openPeerPort(
   const { options, logger, registry, status, dataFolder, limits, createOnAppend, fault, disposal } = context;
   if (options.cluster === undefined) return undefined;
   return await listenForPeers({
+    host: context.host,
     cluster: options.cluster,
     time: context.time,
     admission: context.admission,

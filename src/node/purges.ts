@@ -6,7 +6,6 @@
 import { every } from "../base/every.ts";
 import { errorMessageOf } from "../base/thrown.ts";
 import type { ConsumerLog } from "../consumer/consumer-log.ts";
-import { systemClock } from "../host/clock.ts";
 import { purgeIntervalMicros } from "../log/purge-schedule.ts";
 import { consumersName } from "../model/stream-name.ts";
 import { isLeadershipError } from "../replica/replica-errors.ts";
@@ -46,14 +45,14 @@ export function startPurges(context: NodeContext, storage: Storage, streams: Loc
   });
 }
 
-function repeat({ options, logger, disposal }: NodeContext, place: string, check: () => Promise<void>): void {
+function repeat({ host, options, logger, disposal }: NodeContext, place: string, check: () => Promise<void>): void {
   const intervalMs = Math.min(options.retentionIntervalMs ?? checkMaxIntervalMs, checkMaxIntervalMs);
   let pauseMs = intervalMs;
   let warnsFromMs = 0;
   const failed = (error: unknown) => {
     pauseMs = retryIntervals * intervalMs;
-    if (isLeadershipError(error) || systemClock.monotonicMs() < warnsFromMs) return;
-    warnsFromMs = systemClock.monotonicMs() + warningIntervalMs;
+    if (isLeadershipError(error) || host.clock.monotonicMs() < warnsFromMs) return;
+    warnsFromMs = host.clock.monotonicMs() + warningIntervalMs;
     const why = errorMessageOf(error);
     logger.warn(`Cannot purge deleted data from ${place}: ${why}. It stays until you fix that; the node keeps trying`);
   };
@@ -61,7 +60,7 @@ function repeat({ options, logger, disposal }: NodeContext, place: string, check
     pauseMs = intervalMs;
     return check().catch(failed);
   };
-  const timer = every(systemClock, () => pauseMs, run);
+  const timer = every(host.clock, () => pauseMs, run);
   disposal.defer("background", () => {
     timer.cancel();
     warnsFromMs = Number.POSITIVE_INFINITY;

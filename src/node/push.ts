@@ -2,16 +2,12 @@
  * The stage that reads the push keys, and creates the sender's HTTP client. `tailrace doctor` runs it too.
  * @module
  */
-import { createReadStream } from "node:fs";
-import { buffer } from "node:stream/consumers";
+
 import { present } from "../base/assert.ts";
 import { readHostPort } from "../base/host-port.ts";
 import { type IpRange, ipRangesHint, readIpRange } from "../base/ip-address.ts";
 import { decodeText } from "../base/text-file.ts";
-import { machineAddresses } from "../host/addresses.ts";
-import { systemClock } from "../host/clock.ts";
-import { resolveHostWithoutRuntime } from "../host/name-lookup.ts";
-import { systemRandom } from "../host/random.ts";
+import type { Host } from "../host/host.ts";
 import { diskFailure } from "../host/system-errors.ts";
 import type { Member } from "../model/member.ts";
 import type { NodePorts } from "../push/outbound/destinations.ts";
@@ -40,15 +36,20 @@ const cannotRead = "Cannot read the push key file";
 const keyHint = 'Put one key on each line. "openssl rand -base64 32" prints a new key; all nodes need the same file';
 
 /** @throws {StartError} */
-export async function openPush({ keyFile, allow = [] }: PushOptions, nodeId = (): string => ""): Promise<NodePush> {
-  const keys = await readKeyFile(keyFile);
+export async function openPush(
+  { keyFile, allow = [] }: PushOptions,
+  host: Host,
+  nodeId = (): string => "",
+): Promise<NodePush> {
+  const keys = await readKeyFile(keyFile, host);
   let listeners: Listeners | undefined;
   const outbound = new GuardedOutbound({
-    clock: systemClock,
+    clock: host.clock,
+    sockets: host.network,
     allowed: allowedRanges(allow),
     nodeId,
-    resolve: resolveHostWithoutRuntime,
-    nodes: () => nodePorts(present(listeners, "the ports open before the first push")),
+    resolve: host.network.resolveUntrusted,
+    nodes: () => nodePorts(present(listeners, "the ports open before the first push"), host),
   });
   const protect = (opened: Listeners) => {
     listeners = opened;
@@ -56,8 +57,8 @@ export async function openPush({ keyFile, allow = [] }: PushOptions, nodeId = ()
   return { keys, outbound, protect };
 }
 
-async function readKeyFile(file: string): Promise<PushKeys> {
-  const bytes = await buffer(createReadStream(file, { end: keyFileMaxBytes })).catch((error: unknown) => {
+async function readKeyFile(file: string, host: Host): Promise<PushKeys> {
+  const bytes = await host.readFile(file, keyFileMaxBytes + 1).catch((error: unknown) => {
     // The key itself may have been given as the path, and must not be logged.
     const isKey = /^[\w+/-]{32,}=+$|^[\da-f]{32,}$/i.test(file);
     throw new StartError(
@@ -67,7 +68,7 @@ async function readKeyFile(file: string): Promise<PushKeys> {
   });
   try {
     if (bytes.length > keyFileMaxBytes) throw new RangeError(`it is over the limit of ${keyFileMaxBytes} bytes`);
-    return readPushKeys(decodeText(bytes), systemRandom);
+    return readPushKeys(decodeText(bytes), host.random);
   } catch (error) {
     if (!(error instanceof RangeError)) throw error;
     throw new StartError(`Cannot use the push key file ${file}: ${error.message}`, keyHint);
@@ -83,8 +84,8 @@ function allowedRanges(allow: readonly string[]): IpRange[] {
   }
 }
 
-function nodePorts(listeners: Listeners): NodePorts {
-  const hosts = machineAddresses().map(({ address }) => address);
+function nodePorts(listeners: Listeners, { network }: Host): NodePorts {
+  const hosts = network.addresses().map(({ address }) => address);
   const ports = [...listeners.ports];
   for (const { peerAddress, apiUrl } of listeners.members()) {
     const url = URL.canParse(apiUrl) ? new URL(apiUrl) : undefined;

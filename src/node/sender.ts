@@ -3,7 +3,6 @@
  * @module
  */
 import { collectAfterGrowth } from "../host/garbage.ts";
-import { randomFraction } from "../host/random.ts";
 import { TailraceError } from "../model/errors.ts";
 import type { Push } from "../push/push.ts";
 import { isLeadershipError } from "../replica/replica-errors.ts";
@@ -34,7 +33,7 @@ export function startPush(
     useFeature: (feature, action) => view.features.use([feature], action),
     checkKey: async (fingerprint, action) => await view.features.nodes.checkPushKey(fingerprint, action),
     collect: collectAfterGrowth(garbageMaxBytes),
-    random: randomFraction,
+    random: context.host.random.fraction,
     failed(error) {
       if (error instanceof TailraceError || isLeadershipError(error)) return;
       context.logger.error({ err: error }, "Cannot push records. The node tries again");

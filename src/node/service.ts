@@ -5,9 +5,6 @@
 
 import { version } from "../base/version.ts";
 import { type ClusterNode, serveCluster } from "../cluster/start/view.ts";
-import { systemClock } from "../host/clock.ts";
-import { memoryLimitBytes } from "../host/memory-limit.ts";
-import { randomFraction } from "../host/random.ts";
 import { FullDiskWatch } from "../log/disk/full-disk-watch.ts";
 import { Scrubber } from "../log/scrubber.ts";
 import type { DataFolder } from "../log/state/types.ts";
@@ -46,7 +43,7 @@ export interface Service extends Pick<TailraceNode, "app" | "url" | "addresses" 
 }
 
 export function startService(context: NodeContext, ports: Ports, storage: Storage, guarded: GuardedStreams): Service {
-  const { options, logger, registry, status, limits, disposal } = context;
+  const { host, options, logger, registry, status, limits, disposal } = context;
   const { api, consumers, address, permissions, policy, security } = ports;
   const { folder, syncSeconds } = storage;
   const { streams, routing } = guarded;
@@ -58,9 +55,9 @@ export function startService(context: NodeContext, ports: Ports, storage: Storag
   registerLifecycleMetrics(registry, { streams, time: context.time, admission: context.admission });
   if (context.archive !== undefined) registerArchiveMetrics(registry, context.archive);
   else registerMissingArchive(registry, streams);
-  registerConsumerMetrics(registry, { ...consumers, local: streams, served, clock: systemClock, logger });
-  registerRuntimeMetrics(registry, context.loopDelay, memoryLimitBytes);
-  warnOfFileSystem(context.dataFolder, logger);
+  registerConsumerMetrics(registry, { ...consumers, local: streams, served, clock: host.clock, logger });
+  registerRuntimeMetrics(registry, context.loopDelay, host.memoryLimitBytes);
+  warnOfFileSystem(host, context.dataFolder, logger);
   logStart(folder, streams, logger);
   startWatches(context, folder, streams);
   startPurges(context, storage, streams, consumers.log);
@@ -106,15 +103,15 @@ export function startService(context: NodeContext, ports: Ports, storage: Storag
 
 /** Checks the journal and the logs for corruption in the background. */
 function startScrubber(
-  { options, logger, disposal }: NodeContext,
+  { host, options, logger, disposal }: NodeContext,
   folder: DataFolder,
   streams: LocalStreams,
 ): Scrubber {
   const scrubber = new Scrubber({
     folder,
-    clock: systemClock,
+    clock: host.clock,
     bytesPerS: options.scrubBytesPerS,
-    startAt: randomFraction(),
+    startAt: host.random.fraction(),
     corruptJournal: (place) => logger.error(`The journal is corrupt: ${place}. ${corruptJournalAdvice}`),
     unreadable: (error, id) => logUnreadable(logger, streams, id, error),
   });
@@ -123,15 +120,22 @@ function startScrubber(
 }
 
 /** Warns of a wrong clock and of a full disk. */
-function startWatches({ logger, disposal }: NodeContext, folder: DataFolder, streams: LocalStreams): void {
+function startWatches({ host, logger, disposal }: NodeContext, folder: DataFolder, streams: LocalStreams): void {
+  let latestMicros = 0;
+  const appended = (id: number) => {
+    latestMicros = Math.max(latestMicros, folder.log(id)?.durableEnd.appendTimeMicros ?? 0);
+  };
+  for (const id of folder.groups()) appended(id);
+  disposal.defer("background", folder.onCommit(appended));
   const clockWatch = new ClockWatch({
-    clock: systemClock,
+    clock: host.clock,
     streams: () => lastTimes(folder, streams),
+    latestMicros: () => latestMicros,
     warn: (text) => logger.warn(text),
   });
   disposal.defer("background", () => clockWatch.stop());
   const diskWatch = new FullDiskWatch({
-    clock: systemClock,
+    clock: host.clock,
     noSpace: () => folder.noSpace,
     becameFull: (why) => logFullDisk(why, logger),
     hasSpaceAgain: () => logger.info("The disk has enough free space again: appends are accepted"),

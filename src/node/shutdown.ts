@@ -2,7 +2,7 @@
  * The order and the time limits in which a node closes what it has opened.
  * @module
  */
-import { systemClock } from "../host/clock.ts";
+import type { Clock } from "../host/clock.ts";
 import type { CloseOptions } from "../server/api/api.ts";
 
 /**
@@ -37,6 +37,11 @@ type Dispose = (limits: StopLimits) => Promise<void> | void;
 /** Like `AsyncDisposableStack`, but in steps: it is last in, first out within each step. */
 export class DisposalStack {
   readonly #deferred: { readonly step: Step; readonly dispose: Dispose }[] = [];
+  readonly #clock: Clock;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
 
   defer(step: Step, dispose: Dispose): void {
     this.#deferred.unshift({ step, dispose });
@@ -51,7 +56,7 @@ export class DisposalStack {
     const deferred = this.#deferred.splice(0).sort((a, b) => steps.indexOf(a.step) - steps.indexOf(b.step));
     const errors: unknown[] = [];
     for (const { step, dispose } of deferred) {
-      const startMs = systemClock.monotonicMs();
+      const startMs = this.#clock.monotonicMs();
       try {
         // Synchronous disposals run without a gap, so that no continuation sees a half-stopped node between them.
         const closing = dispose(limits);
@@ -59,7 +64,7 @@ export class DisposalStack {
       } catch (error) {
         errors.push(error);
       }
-      const tookMs = Math.round(systemClock.monotonicMs() - startMs);
+      const tookMs = Math.round(this.#clock.monotonicMs() - startMs);
       if (tookMs > 0) stepsMs[step] = (stepsMs[step] ?? 0) + tookMs;
     }
     if (errors.length > 0) throw errors[0];
@@ -101,9 +106,9 @@ const failedLeaveMaxMs = 1_000;
  * Divides a grace period that begins now.
  * @param giveUp Ends the waits of the calls that outlast their share.
  */
-export function stopLimits(graceMs: number, giveUp: () => void): StopLimits {
-  const endMs = systemClock.monotonicMs() + graceMs;
-  const leftMs = (share: number) => msUntil(endMs - share * graceMs);
+export function stopLimits(clock: Clock, graceMs: number, giveUp: () => void): StopLimits {
+  const endMs = clock.monotonicMs() + graceMs;
+  const leftMs = (share: number) => msUntil(clock, endMs - share * graceMs);
   return {
     pushMaxMs: () => leftMs(remaining.pushed),
     handOverMaxMs: () => leftMs(remaining.handedOver),
@@ -121,7 +126,7 @@ export function stopLimits(graceMs: number, giveUp: () => void): StopLimits {
 }
 
 /** A node that never served has no work to save. It only tells its peers that it is leaving. */
-export function failedStartLimits(): StopLimits {
+export function failedStartLimits(clock: Clock): StopLimits {
   let leaveEndMs: number | undefined;
   return {
     pushMaxMs: () => 0,
@@ -130,13 +135,13 @@ export function failedStartLimits(): StopLimits {
     calls: () => ({}),
     auditMaxMs: () => 0,
     leaveMaxMs() {
-      leaveEndMs ??= systemClock.monotonicMs() + failedLeaveMaxMs;
-      return msUntil(leaveEndMs);
+      leaveEndMs ??= clock.monotonicMs() + failedLeaveMaxMs;
+      return msUntil(clock, leaveEndMs);
     },
     exportMaxMs: () => 0,
   };
 }
 
-function msUntil(endMs: number): number {
-  return Math.max(endMs - systemClock.monotonicMs(), 0);
+function msUntil(clock: Clock, endMs: number): number {
+  return Math.max(endMs - clock.monotonicMs(), 0);
 }

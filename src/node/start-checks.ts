@@ -5,7 +5,7 @@
 
 import { HintedError } from "../base/hinted-error.ts";
 import { ipRangesHint } from "../base/ip-address.ts";
-import { memoryLimitBytes } from "../host/memory-limit.ts";
+import type { Host } from "../host/host.ts";
 import { TrustedProxies } from "../host/trusted-proxies.ts";
 import type { LogOptions } from "../log/state/settings.ts";
 import { diskAdvice } from "../model/disk-advice.ts";
@@ -43,7 +43,7 @@ export interface CheckedSettings {
 }
 
 /** @throws {StartError} The options are invalid or conflict with each other. */
-export function checkedSettings(options: NodeOptions): CheckedSettings {
+export function checkedSettings(options: NodeOptions, host: Host): CheckedSettings {
   if (process.platform === "win32") {
     throw new StartError("tailrace does not run on Windows", "Run it on Linux, in WSL or in a container");
   }
@@ -54,7 +54,7 @@ export function checkedSettings(options: NodeOptions): CheckedSettings {
   if (authenticates && hasOpenPeerPort && !isIntended) throw openPeerPortError("require authentication");
   if (options.tracing !== undefined) checkTracing(options.tracing);
   if (options.archive !== undefined) checkArchive(options.archive);
-  const budgets = budgetsOf(options);
+  const budgets = budgetsOf(options, host);
   const { appendQueueMaxBytes, answersMaxBytes, indexMemoryBytes } = budgets;
   const limits = checkedLimits({ ...options.limits, appendQueueMaxBytes, answersMaxBytes });
   const defaults = fillSettings(options.streamDefaults ?? {}, builtInSettings, limits);
@@ -67,9 +67,9 @@ export function checkedSettings(options: NodeOptions): CheckedSettings {
 }
 
 /** The budgets that the options name, and defaults that fit the memory of this process. */
-function budgetsOf({ limits, cluster, archive, log }: NodeOptions): MemoryBudgets {
+function budgetsOf({ limits, cluster, archive, log }: NodeOptions, host: Host): MemoryBudgets {
   const streams = { streamsMax: limits?.streamsMax || defaultLimits.streamsMax, isInCluster: cluster !== undefined };
-  const defaults = memoryBudgets(memoryLimitBytes(), streams);
+  const defaults = memoryBudgets(host.memoryLimitBytes(), streams);
   return {
     ...defaults,
     appendQueueMaxBytes: limits?.appendQueueMaxBytes ?? defaults.appendQueueMaxBytes,

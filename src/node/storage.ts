@@ -2,11 +2,7 @@
  * The stage that locks the data folder, and recovers it after an unclean stop.
  * @module
  */
-import { systemClock } from "../host/clock.ts";
 import { systemHash } from "../host/hash.ts";
-import { memoryLimitBytes } from "../host/memory-limit.ts";
-import { nodeDisk } from "../host/node-disk.ts";
-import { systemRandom } from "../host/random.ts";
 import { openDataFolder } from "../log/data-folder.ts";
 import { PurgeSchedule } from "../log/purge-schedule.ts";
 import type { DataFolder } from "../log/state/types.ts";
@@ -25,16 +21,16 @@ export interface Storage {
 
 /** @throws {StartError | DataFolderError | DiskError | NoSpaceError | RangeError} */
 export async function openStorage(context: NodeContext): Promise<Storage> {
-  const { options, logger, status, disposal } = context;
+  const { host, options, logger, status, disposal } = context;
   await checkCapacity(context);
   const syncSeconds = new Distribution(secondsBuckets);
   const folder = await openDataFolder({
     path: context.dataFolder,
     ...(options.nodeId === undefined ? {} : { nodeId: options.nodeId }),
-    disk: nodeDisk((ms) => syncSeconds.add(ms / 1000)),
-    clock: { ...systemClock, nowMicros: context.time.correctedMicros },
+    disk: host.timedDisk((ms) => syncSeconds.add(ms / 1000)),
+    clock: { ...host.clock, nowMicros: context.time.correctedMicros },
     hash: systemHash,
-    random: systemRandom,
+    random: host.random,
     idsFrom: metaGroup,
     settings: context.log,
     progress: (done, all) => status.progress(`${done} of ${all} streams recovered`),
@@ -42,20 +38,20 @@ export async function openStorage(context: NodeContext): Promise<Storage> {
     onDiscarded: (id, range) => logDiscarded(logger, status.streams, id, range),
   });
   disposal.defer("storage", () => folder.close());
-  const purges = await PurgeSchedule.open({ folder, path: context.dataFolder, disk: nodeDisk(), clock: systemClock });
+  const purges = await PurgeSchedule.open({ folder, path: context.dataFolder, disk: host.disk, clock: host.clock });
   status.reach({ kind: "storage", folder });
   context.tracer?.start(folder.nodeId);
   return { folder, purges, syncSeconds };
 }
 
 /** Rejects a `streams_max` that the journal can't hold, and warns of too little memory and too few inodes. */
-async function checkCapacity({ options, logger, limits, budgets, log, dataFolder }: NodeContext): Promise<void> {
-  const disk = nodeDisk();
+async function checkCapacity({ host, options, logger, limits, budgets, log, dataFolder }: NodeContext): Promise<void> {
+  const disk = host.disk;
   await disk.makeFolder(dataFolder, { isPrivate: true });
   const space = await disk.space(dataFolder);
   const wanted = { streamsMax: limits.streamsMax, isInCluster: options.cluster !== undefined, log };
   checkJournalFits(wanted, space);
-  for (const lack of [lackOfMemory(budgets, wanted, memoryLimitBytes()), lackOfInodes(wanted, space)]) {
+  for (const lack of [lackOfMemory(budgets, wanted, host.memoryLimitBytes()), lackOfInodes(wanted, space)]) {
     if (lack !== undefined) logger.warn(`${lack.why}. ${lack.todo}`);
   }
 }

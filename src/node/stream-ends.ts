@@ -5,7 +5,6 @@
  */
 
 import type { Routing } from "../cluster/start/route.ts";
-import { systemClock } from "../host/clock.ts";
 import { mayBeUp } from "../model/member.ts";
 import { watchPeerEnds } from "../peer/watch-ends.ts";
 import type { WatchEnds } from "../push/types.ts";
@@ -14,7 +13,7 @@ import type { NodeContext } from "./context.ts";
 import type { GuardedStreams } from "./policy.ts";
 import type { Storage } from "./storage.ts";
 
-export function watchEndsOf({ fault }: NodeContext, guarded: GuardedStreams, { folder }: Storage): WatchEnds {
+export function watchEndsOf({ host, fault }: NodeContext, guarded: GuardedStreams, { folder }: Storage): WatchEnds {
   const { streams, routing } = guarded;
   return ({ patterns, closePatterns }, listener) => {
     const stopping = new AbortController();
@@ -27,7 +26,7 @@ export function watchEndsOf({ fault }: NodeContext, guarded: GuardedStreams, { f
       }
     };
     const watchHere = async () => {
-      const closes = { patterns: closePatterns, clock: systemClock };
+      const closes = { patterns: closePatterns, clock: host.clock };
       for await (const ends of localEnds({ folder, streams }, patterns, stopping.signal, closes)) report(ends);
     };
     watchHere().catch(fault.raise);
@@ -39,7 +38,10 @@ export function watchEndsOf({ fault }: NodeContext, guarded: GuardedStreams, { f
   };
 }
 
-function watchOthers({ membership, clusterId, connect }: Routing, ...[watched, listener]: Parameters<WatchEnds>) {
+function watchOthers(
+  { options: { host }, membership, clusterId, connect }: Routing,
+  ...[watched, listener]: Parameters<WatchEnds>
+) {
   const watches = new Map<string, { readonly peerAddress: string; readonly stop: () => void }>();
   const followMembers = () => {
     const others = membership.members().filter((member) => !member.isSelf && mayBeUp(member));
@@ -51,7 +53,7 @@ function watchOthers({ membership, clusterId, connect }: Routing, ...[watched, l
     for (const { id, peerAddress } of others) {
       if (watches.has(id)) continue;
       const connection = connect(`http://${peerAddress}`, { node: id });
-      const stop = watchPeerEnds({ connection, clusterId, ...watched, listener, clock: systemClock });
+      const stop = watchPeerEnds({ connection, clusterId, ...watched, listener, clock: host.clock });
       watches.set(id, { peerAddress, stop });
     }
   };

@@ -6,10 +6,9 @@
 
 import * as path from "node:path";
 import { shellWord } from "../base/shell-word.ts";
-import { systemClock } from "../host/clock.ts";
-import type { Disk, DiskReads } from "../host/disk.ts";
+import type { DiskReads } from "../host/disk.ts";
 import { systemHash } from "../host/hash.ts";
-import { systemRandom } from "../host/random.ts";
+import type { OfflineHost } from "../host/host.ts";
 import { openToRepair } from "../log/data-folder.ts";
 import { loadId } from "../log/format/folder-id.ts";
 import { BootstrapFile, type CopyRecord, readCopyRecord } from "../membership/bootstrap-file.ts";
@@ -44,6 +43,7 @@ export function copyLines(folder: string, { original, isOutdated }: CopyRecord):
 
 /** Runs `repair --keep-disk-id`. Returns false if the folder is still marked as a copy. */
 export async function keepDiskId(
+  host: OfflineHost,
   folder: string,
   { acceptLoss = false },
   print: (lines: readonly string[]) => Promise<void>,
@@ -66,9 +66,9 @@ export async function keepDiskId(
     ]);
     return false;
   }
-  await changingFolder(absolute, async (disk) => {
-    await recordLossOfOnlyCopies(disk, absolute);
-    const file = await BootstrapFile.open(absolute, disk, systemHash);
+  await changingFolder(host, absolute, async (locked) => {
+    await recordLossOfOnlyCopies(locked, absolute);
+    const file = await BootstrapFile.open(absolute, locked.disk, systemHash);
     await file.saveCopy(undefined);
   });
   await print([
@@ -79,12 +79,12 @@ export async function keepDiskId(
 }
 
 /** The other node may have extended any stream whose only voter has this disk id. */
-async function recordLossOfOnlyCopies(disk: Disk, path: string): Promise<void> {
-  const folder = await openToRepair({ path, disk, clock: systemClock, hash: systemHash, random: systemRandom });
+async function recordLossOfOnlyCopies(host: OfflineHost, path: string): Promise<void> {
+  const folder = await openToRepair({ ...host, path, hash: systemHash });
   try {
     const logs = [...folder.groups()].flatMap((id) => folder.log(id) ?? []);
     const own = logs.filter((log) => log.group !== metaGroup && isOwnLog(log, [folder.diskId]));
-    await recordLoss(disk, path, folder, new Map(own.map(({ group, durableEnd }) => [group, durableEnd.offset])));
+    await recordLoss(host.disk, path, folder, new Map(own.map(({ group, durableEnd }) => [group, durableEnd.offset])));
   } finally {
     await folder.close();
   }

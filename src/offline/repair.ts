@@ -18,10 +18,9 @@
 
 import { shellWord } from "../base/shell-word.ts";
 import { counted } from "../base/units.ts";
-import { systemClock } from "../host/clock.ts";
 import type { Disk, DiskReads } from "../host/disk.ts";
 import { systemHash } from "../host/hash.ts";
-import { systemRandom } from "../host/random.ts";
+import type { OfflineHost } from "../host/host.ts";
 import { openToRepair, type RepairableFolder } from "../log/data-folder.ts";
 import { shortenFile, writeSynced } from "../log/disk/files.ts";
 import { type FolderId, makeId } from "../log/format/folder-id.ts";
@@ -70,10 +69,11 @@ export type Print = (lines: readonly string[]) => Promise<void>;
 
 /**
  * Repairs a folder that the caller has locked.
- * @param disk Its `lock` method must succeed, even though the caller already holds the folder's lock.
+ * @param host Its disk's `lock` method must succeed, even though the caller already holds the folder's lock.
  * @param print Gets a description of each step, and finally the outcome.
  */
-export async function repairOn(disk: Disk, folder: string, options: RepairOptions, print: Print): Promise<void> {
+export async function repairOn(host: OfflineHost, folder: string, options: RepairOptions, print: Print): Promise<void> {
+  const { disk } = host;
   if (await isExchangeOpen(disk, folder)) {
     const quarantine = await Quarantine.make(disk, folder);
     await exchange(disk, folder, () => quarantine.move("journal"));
@@ -82,10 +82,10 @@ export async function repairOn(disk: Disk, folder: string, options: RepairOption
     await disk.remove(`${folder}/${draftName}`);
   }
   const quarantines: string[] = [];
-  let step = await nextStep(disk, folder, options, print);
+  let step = await nextStep(host, folder, options, print);
   const isRenamed = step.kind === "renamed";
   // This terminates, because each round leaves fewer misplaced files.
-  for (; step.kind === "renamed"; step = await nextStep(disk, folder, options, print))
+  for (; step.kind === "renamed"; step = await nextStep(host, folder, options, print))
     quarantines.push(...step.quarantines);
   if (step.kind === "prepared") {
     const { plan, quarantine } = step;
@@ -94,7 +94,7 @@ export async function repairOn(disk: Disk, folder: string, options: RepairOption
     if (plan.isAlone || options.newDiskId) await keepRepaired(disk, folder, []);
     if (plan.isNewDisk) await exchange(disk, folder, () => quarantine.move("journal"));
     else if (plan.correctsId) await replaceId(disk, folder, plan.checked.id.bytes);
-    const named = await applyThroughLog(disk, folder, plan, print);
+    const named = await applyThroughLog(host, folder, plan, print);
     if (named > 0) await print([`this node is now the only voter of ${counted(named, "stream")}`]);
     if (plan.isAlone) await disk.remove(`${folder}/${peersMarkerName}`);
     await confirm(disk, folder);
@@ -115,7 +115,8 @@ type Step =
   | { readonly kind: "prepared"; readonly plan: RepairPlan; readonly quarantine: Quarantine };
 
 /** Checks the folder, and performs the first step of the resulting plan. */
-async function nextStep(disk: Disk, folder: string, options: RepairOptions, print: Print): Promise<Step> {
+async function nextStep(host: OfflineHost, folder: string, options: RepairOptions, print: Print): Promise<Step> {
+  const { disk } = host;
   const voters = new VotersSeen();
   const visit = voters.visit.bind(voters);
   return await checkFolder(
@@ -135,8 +136,8 @@ async function nextStep(disk: Disk, folder: string, options: RepairOptions, prin
         return { kind: "renamed", quarantines: await renameSegments(disk, folder, systemHash, plan.misplaced) };
       }
       await print(planLines(plan));
-      const id = plan.isNewDisk ? newId(checked, options) : undefined;
-      const quarantine = await prepare(disk, folder, plan, voters, id);
+      const id = plan.isNewDisk ? newId(host, checked, options) : undefined;
+      const quarantine = await prepare(host, folder, plan, voters, id);
       if (id && options.newDiskId) await print([`node id: ${id.nodeId}`]);
       return { kind: "prepared", plan, quarantine };
     },
@@ -145,12 +146,13 @@ async function nextStep(disk: Disk, folder: string, options: RepairOptions, prin
 
 /** The steps before the commit point: quarantines the dropped data, and writes the new journal if one is needed. */
 async function prepare(
-  disk: Disk,
+  host: OfflineHost,
   folder: string,
   plan: RepairPlan,
   voters: VotersSeen,
   id: FolderId | undefined,
 ): Promise<Quarantine> {
+  const { disk } = host;
   const { checked, logs } = plan;
   const quarantine = await Quarantine.make(disk, folder);
   await quarantine.write("report.json", [
@@ -163,7 +165,7 @@ async function prepare(
   }
   if (plan.catalogue?.old) await quarantine.copyLog(plan.catalogue.old);
   if (id) {
-    const catalogue = checkpointOf(plan, id.diskId);
+    const catalogue = checkpointOf(host, plan, id.diskId);
     const logs = await flushLogs(disk, plan, { voters, hash: systemHash, catalogue });
     await writeDraft(disk, folder, systemHash, { id, logs });
   }
@@ -171,16 +173,21 @@ async function prepare(
 }
 
 /** The first checkpoint of a rebuilt catalogue. */
-function checkpointOf({ catalogue }: RepairPlan, diskId: Uint8Array, generation = 0): Uint8Array | undefined {
-  const nowMicros = systemClock.nowMicros();
-  const clusterId = Buffer.from(newClusterId(nowMicros, systemRandom.bytes(16)), "hex");
+function checkpointOf(
+  { clock, random }: OfflineHost,
+  { catalogue }: RepairPlan,
+  diskId: Uint8Array,
+  generation = 0,
+): Uint8Array | undefined {
+  const nowMicros = clock.nowMicros();
+  const clusterId = Buffer.from(newClusterId(nowMicros, random.bytes(16)), "hex");
   const options = { hash: systemHash, nowMicros, clusterId };
   return catalogue && catalogueCheckpoint(catalogue, { diskId, generation }, options);
 }
 
 /** A new disk id and checksum key. A copied folder also gets a new node id. */
-function newId({ id }: CheckedFolder, { newDiskId, nodeId }: RepairOptions): FolderId {
-  const made = makeId(systemRandom, nodeId);
+function newId({ random }: OfflineHost, { id }: CheckedFolder, { newDiskId, nodeId }: RepairOptions): FolderId {
+  const made = makeId(random, nodeId);
   return newDiskId || !id.id ? made : { ...made, nodeId: id.id.nodeId };
 }
 
@@ -195,8 +202,8 @@ async function replaceId(disk: Disk, folder: string, bytes: Uint8Array): Promise
  * Opens the folder as a node does, records the branches, rewinds consumers, truncates logs, changes voters, and stops cleanly. Returns the
  * number of logs with a new voter.
  */
-async function applyThroughLog(disk: Disk, folder: string, plan: RepairPlan, print: Print): Promise<number> {
-  const open = () => openToRepair({ path: folder, disk, clock: systemClock, hash: systemHash, random: systemRandom });
+async function applyThroughLog(host: OfflineHost, folder: string, plan: RepairPlan, print: Print): Promise<number> {
+  const open = () => openToRepair({ ...host, path: folder, hash: systemHash });
   let opened = await open();
   const truncate = async (logs: readonly LogPlan[]) => {
     if (plan.isNewDisk) return;
@@ -212,7 +219,7 @@ async function applyThroughLog(disk: Disk, folder: string, plan: RepairPlan, pri
     const isFirst = ({ log, isOrphan }: LogPlan) => isOrphan || log.known.group === metaGroup;
     const streams = plan.logs.filter((one) => !isFirst(one));
     await truncate(plan.logs.filter(isFirst));
-    await recordBranches(disk, opened, plan);
+    await recordBranches(host, opened, plan);
     const own = plan.logs.filter((one) => isChanged(one) && isOwn(opened, plan, one.log.known.group));
     await truncate(streams.filter(({ log }) => log.known.group === consumersId));
     for (const line of await rewindConsumers(opened, plan)) await print([line]);
@@ -225,16 +232,16 @@ async function applyThroughLog(disk: Disk, folder: string, plan: RepairPlan, pri
 }
 
 /** A rebuilt catalogue has the branches in its checkpoint. A new journal begins with that checkpoint. */
-async function recordBranches(disk: Disk, folder: RepairableFolder, plan: RepairPlan): Promise<void> {
+async function recordBranches(host: OfflineHost, folder: RepairableFolder, plan: RepairPlan): Promise<void> {
   if (plan.catalogue) {
-    const checkpoint = !plan.isNewDisk && checkpointOf(plan, folder.diskId, folder.log(metaGroup)?.generation);
+    const checkpoint = !plan.isNewDisk && checkpointOf(host, plan, folder.diskId, folder.log(metaGroup)?.generation);
     if (checkpoint) await folder.log(metaGroup)?.install(checkpoint);
     return;
   }
   const ends = plan.logs
     .filter((one) => isShortened(plan, one) && isOwn(folder, plan, one.log.known.group))
     .map(({ log: { known }, end }) => [known.group, keptEndOf(plan, known.group, end?.offset)] as const);
-  await recordLoss(disk, plan.checked.path, folder, new Map(ends));
+  await recordLoss(host.disk, plan.checked.path, folder, new Map(ends));
 }
 
 /** The lost batches of a log may include the one that made this folder its only voter. */

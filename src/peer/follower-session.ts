@@ -6,8 +6,8 @@
 
 import { create, toBinary } from "@bufbuild/protobuf";
 import { isRefused } from "../base/http2-errors.ts";
+import type { EventLoop } from "../host/clock.ts";
 import type { Hash } from "../host/hash.ts";
-import { atTurnEnd } from "../http/turn-end.ts";
 import type { BatchTrace, ReplicationTraces } from "../model/trace.ts";
 import type { Hello } from "../raft/inputs.ts";
 import type { FollowerMessage, LeaderMessage, NodeId } from "../raft/types.ts";
@@ -27,6 +27,7 @@ export interface FollowerSessionOptions {
   readonly hello: Hello;
   readonly driver: RaftDriver;
   readonly clusterId: string;
+  readonly clock: EventLoop;
   readonly hash: Hash;
   readonly onProtocolError: (node: NodeId, error: unknown) => void;
   readonly traces?: ReplicationTraces | undefined;
@@ -131,7 +132,7 @@ export class FollowerSession implements StreamReader, BatchReader {
   #flushSoon(): void {
     if (this.#isFlushDue) return;
     this.#isFlushDue = true;
-    atTurnEnd(() => {
+    this.#options.clock.atTurnEnd(() => {
       this.#isFlushDue = false;
       if (!this.#call.isWritable || (this.#unsent.length === 0 && this.#receipt === 0)) return;
       this.#call.write(encodeRequest(this.#unsent, this.#receipt, this.#options.driver.space.isAtReserve));

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { fromBinary } from "@bufbuild/protobuf";
+import { systemClock } from "../host/clock.ts";
 import { BatchKind } from "../model/batch.ts";
 import type { LeaderMessage } from "../raft/types.ts";
 import { LeaderMessageSchema, SessionResponseSchema } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
@@ -39,7 +40,7 @@ class Session {
     };
     this.outbox = new Outbox({
       takesPieces,
-      clock: { monotonicMs: () => this.nowMs, after },
+      clock: { ...systemClock, monotonicMs: () => this.nowMs, after },
       writer: { write: (response) => void this.#read(response), end },
       mayWait: (message) => message.kind !== "heartbeat" && message.group !== 99,
     });

@@ -8,8 +8,7 @@
  * @module
  */
 import type { MessageInitShape } from "@bufbuild/protobuf";
-import type { Clock, Timer } from "../host/clock.ts";
-import { atTurnEnd } from "../http/turn-end.ts";
+import type { EventLoop, Timer } from "../host/clock.ts";
 import type { FollowerTraces } from "../model/trace.ts";
 import type { LeaderMessage } from "../raft/types.ts";
 import type { PieceSchema } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
@@ -35,7 +34,7 @@ const busyMs = 250;
 export interface OutboxOptions {
   /** Whether the follower sends receipts and joins pieces. If not, messages are sent whole, as fast as it reads. */
   readonly takesPieces: boolean;
-  readonly clock: Pick<Clock, "monotonicMs" | "after">;
+  readonly clock: Pick<EventLoop, "monotonicMs" | "after" | "atTurnEnd">;
   readonly traces?: FollowerTraces | undefined;
   /** It is ended when a limit is exceeded, which means that the peer has stopped reading. */
   readonly writer: SessionWriter;
@@ -141,7 +140,7 @@ export class Outbox {
 
   #sendSoon(): void {
     this.#state = "due";
-    atTurnEnd(this.#send);
+    this.#options.clock.atTurnEnd(this.#send);
   }
 
   readonly #send = (): void => {

@@ -10,7 +10,8 @@ import { Code, ConnectError, createConnectRouter, createContextValues, type Inte
 import type { UniversalHandler } from "@connectrpc/connect/protocol";
 import type { Logger } from "pino";
 import type { Caller } from "../access/caller.ts";
-import type { Clock } from "../host/clock.ts";
+import type { EventLoop } from "../host/clock.ts";
+import type { Sockets } from "../host/host.ts";
 import { type Exchange, requestHeadersOf } from "../http/exchange.ts";
 import { type Address, Port, type PortOptions, type PortSettings } from "../http/port.ts";
 import type { ThrottledLog } from "../membership/throttled-log.ts";
@@ -73,7 +74,9 @@ export interface PeerPortOptions {
   /** If absent, no certificate is blocked. */
   readonly isBlocked?: IsBlocked;
   readonly throttledLog: ThrottledLog;
-  readonly clock: Clock;
+  readonly clock: EventLoop;
+  /** Default: those of the runtime. */
+  readonly sockets?: Sockets;
   readonly logger: Logger;
   readonly settings?: Partial<PortSettings>;
 }
@@ -135,6 +138,7 @@ export function createPeerPort(options: PeerPortOptions): PeerPort {
   });
   const port: Port = new Port({
     clock,
+    sockets: options.sockets,
     answerStallMaxMs,
     settings: portSettings,
     listener,

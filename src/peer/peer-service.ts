@@ -5,6 +5,7 @@
  */
 
 import { Code, ConnectError } from "@connectrpc/connect";
+import type { EventLoop } from "../host/clock.ts";
 import type { ReplicationTraces } from "../model/trace.ts";
 import type { Hello } from "../raft/inputs.ts";
 import type { LeaderMessage, NodeId, RaftCall, ReplicaId } from "../raft/types.ts";
@@ -21,6 +22,7 @@ import { decodeRequest } from "./session-codec.ts";
 import type { SessionHandler, SessionWriter } from "./session-stream.ts";
 
 export interface PeerServiceOptions {
+  readonly clock: EventLoop;
   readonly clusterId: string;
   /** Reports an invalid message from a peer. */
   readonly onProtocolError: (node: NodeId, error: unknown) => void;
@@ -107,7 +109,7 @@ export class PeerSessions {
     const traces = this.#options.traces?.follower(hello.from);
     const outbox = new Outbox({
       takesPieces: handshake.takesPieces,
-      clock: driver.options.clock,
+      clock: this.#options.clock,
       traces,
       writer,
       mayWait: (message) => mayWait(driver.core, hello.from, message),

@@ -1,8 +1,10 @@
 /** Counts the writes that records cause between three Raft cores, with real outboxes, in virtual time. */
+
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { present } from "../base/assert.ts";
+import { systemClock } from "../host/clock.ts";
 import { BatchKind } from "../model/batch.ts";
 import type { Effect } from "../raft/effects.ts";
 import type { GroupInput, Hello, Input } from "../raft/inputs.ts";
@@ -117,7 +119,7 @@ class Cluster {
     };
     return new Outbox({
       takesPieces: false,
-      clock: { monotonicMs: () => this.nowMs, after: (ms, wake) => this.#after(ms, wake) },
+      clock: { ...systemClock, monotonicMs: () => this.nowMs, after: (ms, wake) => this.#after(ms, wake) },
       writer: { write, end: () => assert.fail("the outbox has overflowed") },
       mayWait: (message) => mayWait(this.#core("a"), node, message),
     });

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ConsumerLog } from "../consumer/consumer-log.ts";
 import { ConsumerGroups } from "../consumer/groups.ts";
+import { systemRandom } from "../host/random.ts";
 import { defaultLimits } from "../model/limits.ts";
 import { World } from "./testdata/world.ts";
 
@@ -38,7 +39,13 @@ test("with order by stream, a burst of due records reorders neither them nor the
 test("a subscription is blocked at delayed_max, and continues when there is room", async () => {
   const world = await World.start();
   const { clock } = world;
-  const consumers = new ConsumerLog({ limits: defaultLimits, clock, isDeleted: () => false, delayedMax: 1 });
+  const consumers = new ConsumerLog({
+    random: systemRandom,
+    limits: defaultLimits,
+    clock,
+    isDeleted: () => false,
+    delayedMax: 1,
+  });
   await world.takeOver({ groups: new ConsumerGroups(consumers, clock, "push") });
   await world.set("s");
   await world.append("orders/a", "1@5000", `2@${hourMs}`, "3");

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ConsumerLog } from "../consumer/consumer-log.ts";
 import { ConsumerGroups } from "../consumer/groups.ts";
+import { systemRandom } from "../host/random.ts";
 import { defaultLimits } from "../model/limits.ts";
 import { PushMemory, stallMs } from "./memory.ts";
 import { World } from "./testdata/world.ts";
@@ -78,7 +79,13 @@ test("the delayed records of four owners leave room for a fifth, also for the ne
   const { world } = await start(["a", "a", "b", "c", "d"]);
   const { clock } = world;
   const takeOver = () => {
-    const consumers = new ConsumerLog({ limits: defaultLimits, clock, isDeleted: () => false, delayedMax: 100 });
+    const consumers = new ConsumerLog({
+      random: systemRandom,
+      limits: defaultLimits,
+      clock,
+      isDeleted: () => false,
+      delayedMax: 100,
+    });
     return world.takeOver({ groups: new ConsumerGroups(consumers, clock, "push") });
   };
   await takeOver();

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
 import { Webhook } from "standardwebhooks";
+import { systemRandom } from "../host/random.ts";
 import { RecordSchema } from "../wire/gen/tailrace/v1/record_pb.ts";
 import { type PushedRecords, pushRequest } from "./request.ts";
 import { formatSecret, newSecret } from "./secrets.ts";
@@ -17,7 +18,7 @@ const delivery: PushedRecords = {
   subscription: { name: "billing", id: 3, generation: 1 },
   stream: { name: "orders/eu", id: 7 },
   records: [record(4), record(5)],
-  secrets: [newSecret(), newSecret()],
+  secrets: [newSecret(systemRandom), newSecret(systemRandom)],
   nowMicros: Date.now() * 1000,
 };
 
@@ -50,13 +51,13 @@ test("the standardwebhooks package verifies a request with each secret, and find
       ],
     });
   }
-  assert.throws(() => new Webhook(formatSecret(newSecret())).verify(Buffer.from(body), headers));
+  assert.throws(() => new Webhook(formatSecret(newSecret(systemRandom))).verify(Buffer.from(body), headers));
 });
 
 test("a retry has the webhook-id and the body of the first request, and counts its deliveries in a header", () => {
   const first = pushRequest(delivery);
   const records = [record(4), { ...record(5), deliveries: 3 }];
-  const retry = pushRequest({ ...delivery, records, secrets: [newSecret()], nowMicros: 5 });
+  const retry = pushRequest({ ...delivery, records, secrets: [newSecret(systemRandom)], nowMicros: 5 });
   assert.deepEqual(
     [retry.headers["webhook-id"], retry.body, retry.headers["tailrace-deliveries"]],
     [first.headers["webhook-id"], first.body, "3"],

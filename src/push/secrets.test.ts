@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { systemRandom } from "../host/random.ts";
 import { TailraceError } from "../model/errors.ts";
 import { redacted } from "../model/redact.ts";
 import { formatSecret, newSecret, parseSecret } from "./secrets.ts";
@@ -7,7 +8,7 @@ import { formatSecret, newSecret, parseSecret } from "./secrets.ts";
 const ofLength = (bytes: number) => formatSecret(new Uint8Array(bytes).fill(0xfb));
 
 test("a secret of 24 to 64 bytes survives formatting and parsing", () => {
-  for (const text of [formatSecret(newSecret()), ofLength(24), ofLength(64)]) {
+  for (const text of [formatSecret(newSecret(systemRandom)), ofLength(24), ofLength(64)]) {
     assert.equal(formatSecret(parseSecret(text)), text);
   }
 });

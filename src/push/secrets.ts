@@ -2,7 +2,7 @@
  * Signing secrets, in the form that Standard Webhooks specifies: `whsec_`, then the bytes in Base64.
  * @module
  */
-import { randomBytes } from "node:crypto";
+import type { Random } from "../host/random.ts";
 import { invalidField } from "../model/errors.ts";
 
 const prefix = "whsec_";
@@ -10,8 +10,8 @@ const secretMinBytes = 24;
 const secretMaxBytes = 64;
 const newSecretBytes = 32;
 
-export function newSecret(): Uint8Array {
-  return new Uint8Array(randomBytes(newSecretBytes));
+export function newSecret(random: Random): Uint8Array {
+  return random.bytes(newSecretBytes);
 }
 
 export function formatSecret(bytes: Uint8Array): string {

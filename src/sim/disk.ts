@@ -49,6 +49,8 @@ export interface DiskScript {
 /** Number of occurrences by event. */
 export type Tally = Map<string, number>;
 
+type Deliver = (settle: () => void) => void;
+
 const blockBytes = 4096;
 
 export class SimDisk {
@@ -58,6 +60,8 @@ export class SimDisk {
   readonly tally: Tally;
   /** Size of the volume. A run may change it. */
   totalBytes: number;
+  /** The space that other programs take. */
+  foreignBytes = 0;
   /** Factor for the duration of each call. */
   slowness = 1;
   faults: DiskFaults = { syncFails: 0, writeBackFails: 0, copyOnWrite: false };
@@ -78,9 +82,11 @@ export class SimDisk {
     this.tally = options.tally;
   }
 
-  /** Connects a new process. */
-  attach(): Disk & Pick<ProcessDisk, "kill" | "isAlive" | "openFiles" | "onCall"> {
-    const process = new ProcessDisk(this);
+  /** Connects a new process. @param deliver Passes the result of a call to the process. */
+  attach(
+    deliver: Deliver = (settle) => settle(),
+  ): Disk & Pick<ProcessDisk, "kill" | "isAlive" | "openFiles" | "onCall"> {
+    const process = new ProcessDisk(this, deliver);
     this.#processes.add(process);
     return process;
   }
@@ -153,7 +159,10 @@ export class SimDisk {
   }
 
   get space(): DiskSpace {
-    return { freeBytes: Math.max(this.totalBytes - this.#usedBytes, 0), totalBytes: this.totalBytes };
+    return {
+      freeBytes: Math.max(this.totalBytes - this.foreignBytes - this.#usedBytes, 0),
+      totalBytes: this.totalBytes,
+    };
   }
 
   /** The file or folder at this path, if there is one. */
@@ -302,14 +311,16 @@ const syncing: readonly [number, number] = [0.1, 8];
 /** The disk as one process uses it. The process may be killed at any time while a call is in flight. */
 export class ProcessDisk implements Disk {
   readonly #disk: SimDisk;
+  readonly #deliver: Deliver;
   readonly #calls = new Set<DiskCall>();
   readonly #open = new Set<SimFile>();
   isAlive = true;
   /** Called before each call, with its name and path. */
   onCall: (what: string, path: string) => void = () => {};
 
-  constructor(disk: SimDisk) {
+  constructor(disk: SimDisk, deliver: Deliver) {
     this.#disk = disk;
+    this.#deliver = deliver;
   }
 
   /** Paths of the open files. */
@@ -425,10 +436,10 @@ export class ProcessDisk implements Disk {
         try {
           const answer = effect();
           trace?.(`${what} ${path} ${details()}`);
-          resolve(answer);
+          this.#deliver(() => resolve(answer));
         } catch (error) {
           trace?.(`${what} ${path} ${details()}: ${error instanceof Error ? error.message : error}`);
-          reject(error);
+          this.#deliver(() => reject(error));
         }
       });
     });

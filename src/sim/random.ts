@@ -52,6 +52,12 @@ export class SimRandom implements Random {
     return options[this.between(0, options.length - 1)] ?? options[0];
   }
 
+  shuffled<T>(items: Iterable<T>): T[] {
+    const result: T[] = [];
+    for (const item of items) result.splice(this.between(0, result.length), 0, item);
+    return result;
+  }
+
   bytes(count: number): Uint8Array {
     const words = new Uint32Array(Math.ceil(count / 4));
     for (let i = 0; i < words.length; i++) words[i] = this.word();

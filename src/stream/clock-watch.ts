@@ -17,6 +17,8 @@ export interface LastTime {
 export interface ClockWatchOptions {
   readonly clock: Clock;
   readonly streams: () => Iterable<LastTime>;
+  /** The latest of their times. If it isn't ahead, they are not visited. */
+  readonly latestMicros: () => number;
   readonly warn: (text: string) => void;
 }
 
@@ -40,10 +42,11 @@ export class ClockWatch {
   }
 
   #check(): void {
-    const { clock, streams, warn } = this.#options;
+    const { clock, streams, latestMicros, warn } = this.#options;
     const nowMicros = clock.nowMicros();
     const ahead: LastTime[] = [];
-    for (const stream of streams()) if (stream.micros > nowMicros + clockToleranceMicros) ahead.push(stream);
+    const isAhead = (micros: number) => micros > nowMicros + clockToleranceMicros;
+    if (isAhead(latestMicros())) for (const stream of streams()) if (isAhead(stream.micros)) ahead.push(stream);
     const found = ahead.filter(({ name }) => !this.#ahead.has(name));
     this.#ahead = new Set(ahead.map(({ name }) => name));
     if (found.length > 0) warn(warningOf(found, nowMicros));

@@ -104,21 +104,25 @@ export class RetentionSchedule {
   }
 
   async #turn(): Promise<void> {
-    const { clock, intervalMs, streams } = this.#options;
+    const { clock, intervalMs, streams, nowMicros: timeOf = () => clock.nowMicros() } = this.#options;
     this.#isRunning = true;
     if (this.#round.length === 0 && clock.monotonicMs() >= this.#roundAtMs) {
       this.#round = [...streams()].reverse();
       this.#roundAtMs = clock.monotonicMs() + Math.max(intervalMs, intervalPerStreamMs * this.#round.length);
     }
+    let nowMicros = timeOf();
     let checks = 0;
     let checkingMs = 0;
     let loadingMs = 0;
     for (let passed = 0; passed < turnMaxStreams && checks < turnMaxChecks && !this.#isStopped; passed++) {
       const stream = this.#next();
       if (stream === undefined) break;
+      if (!this.#needsCheck(stream, nowMicros)) continue;
       const isLoading = !stream.isLoaded;
       const sinceMs = clock.monotonicMs();
-      if (await this.#check(stream)) checks++;
+      await this.#awaitBriefly(stream, this.#retain(stream, nowMicros));
+      checks++;
+      nowMicros = timeOf();
       const tookMs = clock.monotonicMs() - sinceMs;
       checkingMs += tookMs;
       if (isLoading) loadingMs += tookMs;
@@ -140,15 +144,11 @@ export class RetentionSchedule {
     return this.#round.pop();
   }
 
-  /** Checks a stream. Returns false if the state in memory showed that there is nothing to do. */
-  async #check(stream: RetainedStream): Promise<boolean> {
-    const { clock, nowMicros: timeOf = () => clock.nowMicros() } = this.#options;
-    const nowMicros = timeOf();
+  /** Returns false if the state in memory shows that there is nothing to do, as it does for most streams. */
+  #needsCheck(stream: RetainedStream, nowMicros: number | undefined): boolean {
     stream.recount();
     if (stream.isLedElsewhere || this.#inBackground.has(stream)) return false;
-    if (stream.isLoaded && !stream.isRetentionDue(nowMicros)) return false;
-    await this.#awaitBriefly(stream, this.#retain(stream, nowMicros));
-    return true;
+    return !stream.isLoaded || stream.isRetentionDue(nowMicros);
   }
 
   /** Awaits a check for at most `checkMaxMs`. If too many checks are in the background, there is no time limit. */

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { connect } from "../../src/client/index.ts";
+import { systemRandom } from "../../src/host/random.ts";
 import { formatSecret, newSecret } from "../../src/push/secrets.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { startDev } from "../support/dev-cluster.ts";
@@ -15,7 +16,7 @@ after(() => Promise.all(started.map((each) => each.end("SIGTERM"))));
 test("a function in workerd receives a subscription's records, and rejects those of another", {
   timeout: 60_000,
 }, async () => {
-  const secret = formatSecret(newSecret());
+  const secret = formatSecret(newSecret(systemRandom));
   const script = bundleWorker(new URL("support/push-worker.ts", import.meta.url));
   const [dev, worker] = await Promise.all([
     startDev({ nodes: 1, push: true }),

@@ -9,6 +9,7 @@ import { test } from "node:test";
 import { createAccessToken } from "../../src/access/access-token.ts";
 import type { Rule } from "../../src/access/rule.ts";
 import { clockToleranceMicros } from "../../src/base/clock-tolerance.ts";
+import { systemRandom } from "../../src/host/random.ts";
 import { ClusterService } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { LogService } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { StreamService } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
@@ -176,7 +177,7 @@ test("no node leaks secrets from forwarded requests, or from outsiders' requests
   for (const [at, { peerAddress }] of servers.entries()) {
     const url = `https://${peerAddress}`;
     // Simulates a token that was pasted into a URL path by mistake.
-    const { text } = createAccessToken();
+    const { text } = createAccessToken(systemRandom);
     secrets.add(text.slice(-20));
     const read = { method: "GET", path: `/${text}` };
     assert.equal((await rawRequest(url, read, http2.connect(url, node.tls))).status, 404);

@@ -1,9 +1,11 @@
 /** Signing in to the console, and its view of permissions, the policy and tokens. */
+
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { after, before, describe, test } from "node:test";
 import type { Browser, Page } from "playwright-core";
 import { createAccessToken } from "../../src/access/access-token.ts";
+import { systemRandom } from "../../src/host/random.ts";
 import { AccessService } from "../../src/wire/gen/tailrace/v1/access_pb.ts";
 import { LogService } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { StreamService } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
@@ -89,7 +91,7 @@ describe("access in the console", ifChromium, () => {
       await checkLooks(page, "sign-in");
       for (const [pasted, error] of [
         ["pässword", "This is not a token"],
-        [createAccessToken().text, "belongs to another cluster"],
+        [createAccessToken(systemRandom).text, "belongs to another cluster"],
       ] as const) {
         await page.getByLabel("Token", { exact: true }).fill(pasted);
         await page.keyboard.press("Enter");
@@ -151,7 +153,7 @@ describe("access in the console", ifChromium, () => {
 
   test("another tab follows a sign-in and a sign-out", async () => {
     await open("#/access", {}, async (page) => {
-      const value = createAccessToken().text;
+      const value = createAccessToken(systemRandom).text;
       await page.context().addCookies([{ name: "__Host-tailrace", value, secure: true, url: secured.node.url }]);
       const other = await page.context().newPage();
       await other.goto(secured.urlOf("#/access"));
@@ -178,7 +180,12 @@ describe("access in the console", ifChromium, () => {
   });
 
   test("the cookie of another cluster locks out neither a token nor a certificate", async () => {
-    const cookie = { name: "__Host-tailrace", value: createAccessToken().text, secure: true, url: secured.node.url };
+    const cookie = {
+      name: "__Host-tailrace",
+      value: createAccessToken(systemRandom).text,
+      secure: true,
+      url: secured.node.url,
+    };
     await open("#/access", await certificateOf("shop"), async (page) => {
       const arrive = async () => {
         await page.context().addCookies([cookie]);

@@ -3,12 +3,14 @@
  * (`cutDone`). Such a truncation is called open. A repair that replaces the journal must not bring the truncated
  * batches back.
  */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
 import type { Disk } from "../../src/host/disk.ts";
 import { systemHash } from "../../src/host/hash.ts";
+import { systemHost } from "../../src/host/host.ts";
 import { nodeDisk } from "../../src/host/node-disk.ts";
 import { RecordKind } from "../../src/log/format/format.ts";
 import type { GroupLog } from "../../src/log/state/types.ts";
@@ -84,7 +86,7 @@ async function corruptFrame(data: string, kind: number): Promise<void> {
 
 /** Repairs the folder, and returns the number of records that a node then finds in a log. */
 async function recordsAfterRepair(data: string, group: number, options: RepairOptions): Promise<number | undefined> {
-  await repairOn(nodeDisk(), data, options, async () => {});
+  await repairOn(systemHost, data, options, async () => {});
   const folder = await openFolder(data);
   const log = folder.log(group);
   await folder.close();

@@ -2,12 +2,14 @@
  * After random bit flips and a repair, the folder starts. Each remaining stream has a prefix of its records, or all of
  * them if no loss was reported, and accepts appends.
  */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { describe, test } from "node:test";
 import { fromBinary } from "@bufbuild/protobuf";
 import { systemHash } from "../../src/host/hash.ts";
+import { systemHost } from "../../src/host/host.ts";
 import { nodeDisk } from "../../src/host/node-disk.ts";
 import { RecordsWriter } from "../../src/model/records-writer.ts";
 import { checkFolder } from "../../src/offline/check/folder-check.ts";
@@ -129,7 +131,7 @@ describe("a repaired folder", () => {
       };
       if (await isCorrupt(data)) {
         repaired += 1;
-        await repairOn(disk, data, { acceptLoss: true }, print).catch((error: unknown) => {
+        await repairOn({ ...systemHost, disk }, data, { acceptLoss: true }, print).catch((error: unknown) => {
           // Two flips in the id file can't be repaired.
           if (flips.filter((one) => one.startsWith("id ")).length < 2) throw error;
           fs.copyFileSync(path.join(whole, "id"), path.join(data, "id"));

@@ -2,12 +2,14 @@
  * `tailrace repair DIR` reports the loss. With --accept-loss it leaves a folder on which a node starts, and whose
  * streams accept appends after their intact prefix. Nothing is deleted, and a killed repair can be run again.
  */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { describe, test } from "node:test";
 import { type Connection, connectTo } from "../../src/cli/common/connection.ts";
 import type { Disk, DiskFile } from "../../src/host/disk.ts";
+import { systemHost } from "../../src/host/host.ts";
 import { nodeDisk } from "../../src/host/node-disk.ts";
 import type { JournaledLog } from "../../src/log/group-log.ts";
 import { BatchKind } from "../../src/model/batch.ts";
@@ -505,9 +507,9 @@ describe("repair", () => {
     for (let steps = 0, isKilled = true; isKilled; steps += isLong ? 1 : 3) {
       const data = copied(crashed);
       const { disk, left } = dying(steps);
-      await repairOn(disk, data, { acceptLoss: true }, async () => {}).catch(() => {});
+      await repairOn({ ...systemHost, disk }, data, { acceptLoss: true }, async () => {}).catch(() => {});
       isKilled = left() < 0;
-      await repairOn(dying(1e9).disk, data, { acceptLoss: true }, async () => {});
+      await repairOn({ ...systemHost, disk: dying(1e9).disk }, data, { acceptLoss: true }, async () => {});
       const repaired = await openFolder(data);
       const generation = repaired.log(large)?.generation ?? 0;
       await repaired.close();
@@ -582,11 +584,11 @@ describe("repair", () => {
       for (let isKilled = true; isKilled; steps += isLong ? 1 : 7) {
         const data = copied(corrupted);
         const { disk, left } = dying(steps);
-        await repairOn(disk, data, flags, print).catch(() => {});
+        await repairOn({ ...systemHost, disk }, data, flags, print).catch(() => {});
         isKilled = left() < 0;
         // A node may be started before the repair is run again, and may accept an append.
         const appended = steps % 2 === 0 ? await appendIfItStarts(data) : 0;
-        await repairOn(dying(1e9).disk, data, flags, print);
+        await repairOn({ ...systemHost, disk: dying(1e9).disk }, data, flags, print);
         await assertWholeHere(data, large + small + appended);
         const reopened = await openFolder(data);
         const streams = await streamsOf(reopened);

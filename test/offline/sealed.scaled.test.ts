@@ -2,6 +2,7 @@
  * Corruption above a log's flushed position, in a segment that has a successor. The successor proves that the whole
  * segment was synced, so this is not a torn write.
  */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -9,6 +10,7 @@ import { describe, test } from "node:test";
 import { systemClock } from "../../src/host/clock.ts";
 import type { Disk } from "../../src/host/disk.ts";
 import { systemHash } from "../../src/host/hash.ts";
+import { systemHost } from "../../src/host/host.ts";
 import { nodeDisk } from "../../src/host/node-disk.ts";
 import { systemRandom } from "../../src/host/random.ts";
 import { openDataFolder } from "../../src/log/data-folder.ts";
@@ -127,7 +129,7 @@ test("a repair syncs the batches above the flushed position before a new journal
     },
   };
 
-  await repairOn(disk, data, { newDiskId: true }, async () => {});
+  await repairOn({ ...systemHost, disk }, data, { newDiskId: true }, async () => {});
 
   const expected = [`sync ${segmentsOf(whole, id).at(-1)}`, "move journal"];
   assert.deepEqual(events.filter((event) => expected.includes(event)).slice(0, 2), expected);

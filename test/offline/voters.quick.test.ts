@@ -2,10 +2,12 @@
  * Checks in which logs `tailrace repair` makes the folder's new disk the voter. A repair must never give a log a second
  * leader, while the original of a copied folder or another node of the cluster may still lead it.
  */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { describe, test } from "node:test";
+import { systemHost } from "../../src/host/host.ts";
 import { nodeDisk } from "../../src/host/node-disk.ts";
 import { BatchKind } from "../../src/model/batch.ts";
 import { votersIn } from "../../src/offline/check/voters.ts";
@@ -61,11 +63,11 @@ describe("in a cluster of several nodes", () => {
   test("a copy gets no votes, not even from a later repair", async () => {
     const data = await ofThree();
     const old = diskOf(data);
-    await repairOn(disk, data, { newDiskId: true, nodeId: "copy" }, async () => {});
+    await repairOn({ ...systemHost, disk }, data, { newDiskId: true, nodeId: "copy" }, async () => {});
     const expected = ["old lost lost", "old", "elsewhere"];
     assert.deepEqual(await votersOf(data, old), expected);
     const printed: string[] = [];
-    await repairOn(disk, data, { acceptLoss: true }, async (lines) => void printed.push(...lines));
+    await repairOn({ ...systemHost, disk }, data, { acceptLoss: true }, async (lines) => void printed.push(...lines));
     assert.deepEqual(printed, ["no corruption found: there is nothing to repair"]);
     assert.deepEqual(await votersOf(data, old), expected);
   });
@@ -74,11 +76,11 @@ describe("in a cluster of several nodes", () => {
     const data = await ofThree();
     const old = diskOf(data);
     flip(data, "journal/0", fs.readFileSync(path.join(data, "journal/0")).indexOf("record of own"));
-    await repairOn(disk, data, { acceptLoss: true }, async () => {});
+    await repairOn({ ...systemHost, disk }, data, { acceptLoss: true }, async () => {});
     assert.deepEqual(await votersOf(data, old), ["old lost lost", "old", "elsewhere"]);
     assert.equal(fs.readdirSync(path.join(data, "repaired")).length, 1);
     const printed: string[] = [];
-    await repairOn(disk, data, { acceptLoss: true }, async (lines) => void printed.push(...lines));
+    await repairOn({ ...systemHost, disk }, data, { acceptLoss: true }, async (lines) => void printed.push(...lines));
     assert.deepEqual(printed, ["no corruption found: there is nothing to repair"]);
   });
 });

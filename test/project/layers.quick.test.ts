@@ -25,14 +25,7 @@ const layers: readonly Layer[] = [
   { part: "base", imports: [] },
   { part: "model", imports: ["base"] },
   { part: "host", imports: ["model", "base"], packages: ["node:*"], touchesWorld: true },
-  // This layer buffers output until the end of an event loop turn, and spreads large responses over several turns.
-  {
-    part: "http",
-    imports: ["http/http2", "model", "base"],
-    typesOf: ["host"],
-    packages: ["node:*"],
-    touchesWorld: true,
-  },
+  { part: "http", imports: ["http/http2", "model", "base"], typesOf: ["host"], packages: ["node:*"] },
   { part: "wire", imports: ["model", "base"], packages: ["@bufbuild/protobuf", "node:buffer"] },
   { part: "http/http2", imports: ["base"] },
   { part: "access", imports: ["model", "base"], typesOf: ["host"], packages: ["jose", "node:*"] },
@@ -435,6 +428,31 @@ const layers: readonly Layer[] = [
 
 const world = /\b(?:Date\.now|new Date\(\)|(?:performance\.now|setTimeout|setInterval|setImmediate|Math\.random)\b)/;
 
+/** What a `Host` provides, if it is taken from the machine instead. */
+const machine = new RegExp(
+  [
+    /\b(?:systemClock|systemRandom|systemHost|(?<!#)randomFraction|nodeDisk|readOnlyDisk|lockFolder)\b/,
+    /import \{[^}]*\} from "[./]*host\/(?:addresses|file-system|memory-limit|name-lookup)\.ts/,
+    /"node:(?:fs|os|timers)\b|\bnet\.(?:connect|createServer)\(|\brandom(?:Bytes|Int|UUID)\b|getRandomValues/,
+  ]
+    .map(({ source }) => source)
+    .join("|"),
+);
+
+/** The parts that run outside a node, a repair and a restore, or that a `Host` itself uses. */
+const outsideHost = /^(?:host|cli|client|console|sim|certs|archive)\/(?!live\/)|^node\/host\.ts$/;
+
+/** Files that the simulator of the whole node doesn't run with the machine. */
+const withoutHost = [
+  // Reads the file of --jwt-keys.
+  "access/key-set-source.ts",
+  // Only clients make such ids.
+  "model/throwaway-id.ts",
+  // Opens a folder for the commands that change nothing.
+  "offline/check/open-folder.ts",
+  "offline/node-id.ts",
+];
+
 interface Import {
   readonly from: string;
   readonly typesOnly: boolean;
@@ -493,6 +511,14 @@ describe("layers", () => {
       );
     });
   }
+
+  test("a node, a repair and a restore get their clock, randomness, disk and sockets from their host", () => {
+    const inside = files.filter((file) => !isFree(file) && !outsideHost.test(file));
+    assert.deepEqual(
+      inside.filter((file) => machine.test(read(file))),
+      withoutHost,
+    );
+  });
 
   for (const layer of layers.filter(({ touchesWorld }) => touchesWorld === undefined)) {
     test(`${layer.part} is given clock, timers and randomness`, () => {

@@ -11,6 +11,7 @@ import { after, before, describe, test } from "node:test";
 import { type DescMethod, fromJson, type JsonObject, type JsonValue, toJson } from "@bufbuild/protobuf";
 import { createAccessToken, parseAccessToken } from "../../src/access/access-token.ts";
 import { clusterOperations, includedIn, operations, streamOperations } from "../../src/access/operations.ts";
+import { systemRandom } from "../../src/host/random.ts";
 import type { StoredToken } from "../../src/wire/catalogue.ts";
 import { type ErrorDetail, ErrorDetailSchema, Fate, Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { LogService } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
@@ -153,12 +154,12 @@ const kinds: readonly { name: string; gets: Verdict; make: () => Credential | Pr
   {
     name: "an access token that the cluster has not issued",
     gets: "unauthenticated",
-    make: () => bearer(known.none, createAccessToken().text),
+    make: () => bearer(known.none, createAccessToken(systemRandom).text),
   },
   {
     name: "an access token with the id of another",
     gets: "unauthenticated",
-    make: async () => bearer(known.none, await issued({ secretHash: createAccessToken().secretHash })),
+    make: async () => bearer(known.none, await issued({ secretHash: createAccessToken(systemRandom).secretHash })),
   },
   {
     name: "an expired access token",
@@ -202,7 +203,7 @@ const kinds: readonly { name: string; gets: Verdict; make: () => Credential | Pr
 
 /** Stores an access token with all rights, and returns its text. */
 async function issued(given: Partial<StoredToken> = {}): Promise<string> {
-  const { id, text, secretHash } = createAccessToken();
+  const { id, text, secretHash } = createAccessToken(systemRandom);
   assert.ok(node.state.kind === "serving");
   await node.state.cluster.propose(
     {

@@ -1,3 +1,4 @@
+import { systemRandom } from "../../src/host/random.ts";
 import { createConsumers } from "../../src/node/consumers.ts";
 import { type Api, type ApiOptions, createApi } from "../../src/server/api/api.ts";
 import { Callers } from "../../src/server/service/auth/callers.ts";
@@ -6,7 +7,7 @@ import { Permissions } from "../../src/server/service/auth/permissions.ts";
 import { ampleBudgets } from "./ample-budgets.ts";
 
 type Defaulted = "budgets" | "permissions" | "openCalls";
-type Options = Omit<ApiOptions, Defaulted | "agreedMicros" | "callers" | "consumers"> &
+type Options = Omit<ApiOptions, Defaulted | "agreedMicros" | "random" | "callers" | "consumers"> &
   Partial<Pick<ApiOptions, Defaulted>>;
 
 /** An API port without a node. By default it has ample memory and no access policy. */
@@ -16,6 +17,6 @@ export function createTestApi(options: Options): Api {
   const acceptsCertificates = tls?.files.keys.ca !== undefined;
   const callers = new Callers({ clock, acceptsCertificates, tokens, permissions, openCalls });
   const guard = { permissions, openCalls, callers };
-  const filled = { ...options, budgets, agreedMicros: () => clock.nowMicros() };
+  const filled = { ...options, budgets, random: systemRandom, agreedMicros: () => clock.nowMicros() };
   return createApi({ ...filled, ...guard, consumers: createConsumers(filled, guard) });
 }

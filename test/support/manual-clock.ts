@@ -1,7 +1,9 @@
-import type { Clock, Timer } from "../../src/host/clock.ts";
+import { type EventLoop, systemClock, type Timer } from "../../src/host/clock.ts";
 
 /** A clock that only the test advances. */
-export class ManualClock implements Clock {
+export class ManualClock implements EventLoop {
+  readonly nextTurn = systemClock.nextTurn;
+  readonly atTurnEnd = systemClock.atTurnEnd;
   #micros: number;
   #ms = 0;
   readonly #timers = new Set<{ readonly atMs: number; readonly wake: () => void }>();

@@ -51,6 +51,7 @@ interface Stored {
 }
 
 export class MemoryFolder implements DataFolder {
+  readonly corruptLogs = 0;
   readonly nodeId = "node";
   readonly diskId = new Uint8Array(16).fill(7);
   readonly incarnation = 1;

@@ -11,6 +11,7 @@ import { restoreFolder } from "../../backup/restore-folder.ts";
 import { findArchive, strandedWarnings } from "../../backup/stranded.ts";
 import { shellWord } from "../../base/shell-word.ts";
 import { counted } from "../../base/units.ts";
+import { systemHost } from "../../host/host.ts";
 import { resumeHint } from "../../model/branch.ts";
 import { defaultLimits } from "../../model/limits.ts";
 import { consumersName } from "../../model/stream-name.ts";
@@ -55,7 +56,7 @@ export async function restore(place: string, dataFolder: string, options: Restor
     damaged,
     expiring,
     streams: entries,
-  } = await withDiskHints(() => restoreFolder(dataFolder, source, { nodeId, withProgress }));
+  } = await withDiskHints(() => restoreFolder(systemHost, dataFolder, source, { nodeId, withProgress }));
   for (const warning of expiryWarnings(expiring)) notice(warning);
   for (const warning of archive ? await strandedWarnings(archive.store, restored) : []) notice(warning);
   if (damaged.length > 0) notice(`${salvageHint}.`);

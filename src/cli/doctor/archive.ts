@@ -2,6 +2,7 @@
  * Opens the archive as a node does, and tries each kind of request that a node makes.
  * @module
  */
+
 import * as fs from "node:fs/promises";
 import * as path from "node:path";
 import { ArchiveError } from "../../archive/archive-error.ts";
@@ -12,6 +13,7 @@ import { settlesWithin } from "../../base/sleep.ts";
 import { holdProcess, systemClock } from "../../host/clock.ts";
 import { codeOf } from "../../host/system-errors.ts";
 import { openArchiveStore } from "../../node/archive.ts";
+import { systemNodeHost } from "../../node/host.ts";
 import type { NodeOptions } from "../../node.ts";
 import { type Finding, problemOf } from "./finding.ts";
 
@@ -22,7 +24,7 @@ export async function checkArchive({ archive, dataFolder, cluster }: NodeOptions
   if (archive === undefined) return [];
   let store: OpenStore;
   try {
-    store = openArchiveStore(archive, dataFolder);
+    store = await openArchiveStore(archive, dataFolder, systemNodeHost);
   } catch (error) {
     return [problemOf(check, error)];
   }

@@ -2,8 +2,10 @@
  * `tailrace doctor`: checks whether a node with the given `serve` settings can run on this machine.
  * @module
  */
+
 import { pino } from "pino";
 import { counted } from "../../base/units.ts";
+import { systemNodeHost } from "../../node/host.ts";
 import { checkedSettings } from "../../node/start-checks.ts";
 import type { NodeOptions } from "../../node.ts";
 import { CommandError, exitCodes, OutputClosedError } from "../common/exit.ts";
@@ -84,7 +86,7 @@ async function printReport(findings: readonly Finding[], options: DoctorOptions)
 
 function checkSettings(node: NodeOptions, variableWarnings: readonly string[]): Finding[] {
   try {
-    checkedSettings(node);
+    checkedSettings(node, systemNodeHost);
   } catch (error) {
     return [problemOf("settings", error)];
   }

@@ -2,7 +2,9 @@
  * Reads the push key file as a node does.
  * @module
  */
+
 import { isNeedlesslyReadable } from "../../host/tls-files.ts";
+import { systemNodeHost } from "../../node/host.ts";
 import { openPush } from "../../node/push.ts";
 import type { NodeOptions } from "../../node.ts";
 import { type Finding, problemOf } from "./finding.ts";
@@ -10,7 +12,7 @@ import { type Finding, problemOf } from "./finding.ts";
 export async function checkPushKey({ push }: NodeOptions): Promise<Finding[]> {
   if (push === undefined) return [];
   try {
-    const [first, ...others] = (await openPush(push)).keys.fingerprints;
+    const [first, ...others] = (await openPush(push, systemNodeHost)).keys.fingerprints;
     const opening = others.length === 0 ? "" : `. The file also has ${others.join(", ")}`;
     const message = `The push key has the fingerprint ${first}${opening}`;
     const valid: Finding = { check: "push-key", status: "ok", message };

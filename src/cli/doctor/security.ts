@@ -2,6 +2,7 @@
  * Opens certificates and key sets as a node does, and reports what the node would log about them.
  * @module
  */
+
 import { X509Certificate } from "node:crypto";
 import * as net from "node:net";
 import { Registry } from "prom-client";
@@ -9,6 +10,7 @@ import { systemClock } from "../../host/clock.ts";
 import type { TlsFiles, TlsKeys } from "../../host/tls-files.ts";
 import { exposureWords } from "../../model/exposure.ts";
 import { type Credentials, openCredentials } from "../../node/credentials.ts";
+import { systemNodeHost } from "../../node/host.ts";
 import { whyNotOwn } from "../../peer/peer-certificate.ts";
 import { NodeSecurity } from "../../server/service/auth/node-security.ts";
 import { Permissions } from "../../server/service/auth/permissions.ts";
@@ -22,7 +24,7 @@ export async function checkSecurity(
 ): Promise<{ findings: Finding[]; peerKeys?: TlsKeys | undefined }> {
   let credentials: Credentials;
   try {
-    credentials = await openCredentials(node);
+    credentials = await openCredentials(node, systemNodeHost);
   } catch (error) {
     return { findings: [problemOf("certificates", error)] };
   }

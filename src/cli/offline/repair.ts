@@ -6,6 +6,7 @@
 import * as path from "node:path";
 import { systemClock } from "../../host/clock.ts";
 import { systemHash } from "../../host/hash.ts";
+import { systemHost } from "../../host/host.ts";
 import { nodeDisk } from "../../host/node-disk.ts";
 import { isExchangeOpen } from "../../log/recovery/new-journal.ts";
 import { checkFolder } from "../../offline/check/folder-check.ts";
@@ -68,13 +69,13 @@ async function run(folder: string, options: RepairFlags, report: Report): Promis
       if (options.newDiskId || options.alone) {
         throw new CommandError("--keep-disk-id can't be combined with --new-disk-id or --alone.", exitCodes.usage);
       }
-      return (await keepDiskId(folder, options, report.print)) ? exitCodes.ok : exitCodes.failed;
+      return (await keepDiskId(systemHost, folder, options, report.print)) ? exitCodes.ok : exitCodes.failed;
     }
     const changesFolder = !options.dryRun && (options.acceptLoss || options.newDiskId || options.alone);
     if (!changesFolder) return await showPlan(folder, options, report);
     const absolute = path.resolve(folder);
     if (!(await nodeDisk().list(absolute))?.includes("id")) throw noDataFolder(absolute);
-    await changingFolder(absolute, (disk) => repairOn(disk, absolute, options, report.print));
+    await changingFolder(systemHost, absolute, (host) => repairOn(host, absolute, options, report.print));
     return exitCodes.ok;
   });
 }

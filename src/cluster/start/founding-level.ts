@@ -4,7 +4,6 @@
  * @module
  */
 import { sleep, waitAtMost } from "../../base/sleep.ts";
-import { systemClock } from "../../host/clock.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import { leaderOf } from "../group-status.ts";
@@ -22,7 +21,7 @@ export async function recordFoundingLevel(replicating: Replicating, streams: Loc
   const recording = recordAsLeader(replicating, streams).catch(options.fault.raise);
   // A restarted node serves without a leader.
   if (driver.core.group(metaGroup)?.commitIsCurrent !== true) return;
-  await options.fault.race(waitAtMost(systemClock, recording, startMaxWaitMs));
+  await options.fault.race(waitAtMost(options.host.clock, recording, startMaxWaitMs));
 }
 
 async function recordAsLeader(
@@ -41,10 +40,10 @@ async function recordAsLeader(
     const meta = driver.core.group(metaGroup);
     try {
       if (meta && leaderOf(meta) === node) await streams.meta.append({ kind: "featureUsed", feature: level });
-      else await sleep(systemClock, checkIntervalMs);
+      else await sleep(options.host.clock, checkIntervalMs);
     } catch (error) {
       options.logger.debug({ err: error }, "Cannot record yet that the new cluster has no older node");
-      if (!isStopped) await sleep(systemClock, retryAfterMs);
+      if (!isStopped) await sleep(options.host.clock, retryAfterMs);
     }
   }
 }

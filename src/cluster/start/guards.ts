@@ -3,7 +3,6 @@
  * @module
  */
 import { sleep } from "../../base/sleep.ts";
-import { systemClock } from "../../host/clock.ts";
 import { askCopies, type GroupRange, type StreamCopy } from "../../peer/copies.ts";
 import { MemberNetwork } from "../../peer/member-network.ts";
 import { type NodeId, replicaId } from "../../raft/types.ts";
@@ -23,7 +22,7 @@ export function catalogueGuardOf(joined: Joined, driver: RaftDriver): CatalogueG
   const guard = new CatalogueGuard({
     node,
     range: soleRange,
-    clock: systemClock,
+    clock: options.host.clock,
     isSoleVoter: () => isSoleVoter(driver),
     hasProbedAll: () => membership.hasProbedAll && !membership.awaitsSilentPeer,
     peers: () => membership.otherNodes(),
@@ -51,7 +50,7 @@ export function streamGuardOf(joined: Joined, driver: RaftDriver): StreamGuard |
   if (isSoleVoter(driver)) return undefined;
   return new StreamGuard({
     node,
-    clock: systemClock,
+    clock: options.host.clock,
     caughtUp: catalogueCaughtUp(joined, driver),
     entry: (group) => current.routing?.streams.catalogue.stream(group),
     askCopies: (groups) => copiesOfOthers(joined, groups),
@@ -64,12 +63,12 @@ export function streamGuardOf(joined: Joined, driver: RaftDriver): StreamGuard |
 }
 
 /** Also resolves when the node stops. */
-async function catalogueCaughtUp({ current }: Joined, driver: RaftDriver): Promise<void> {
+async function catalogueCaughtUp({ options, current }: Joined, driver: RaftDriver): Promise<void> {
   while (!driver.isStopped) {
     const streams = current.routing?.streams;
     const meta = driver.core.group(metaGroup);
     if (streams && meta?.commitIsCurrent && streams.catalogue.end >= meta.log.commit) return;
-    await sleep(systemClock, catalogueCheckMs);
+    await sleep(options.host.clock, catalogueCheckMs);
   }
 }
 

@@ -7,12 +7,7 @@ import { present } from "../../base/assert.ts";
 import { sameBytes } from "../../base/bytes.ts";
 import { every } from "../../base/every.ts";
 import { waitAtMost } from "../../base/sleep.ts";
-import { machineAddresses } from "../../host/addresses.ts";
-import { systemClock } from "../../host/clock.ts";
 import { systemHash } from "../../host/hash.ts";
-import { resolveHost } from "../../host/name-lookup.ts";
-import { nodeDisk } from "../../host/node-disk.ts";
-import { systemRandom } from "../../host/random.ts";
 import { loadId } from "../../log/format/folder-id.ts";
 import { markPeers } from "../../log/peers-marker.ts";
 import type { DataFolder } from "../../log/state/types.ts";
@@ -84,7 +79,7 @@ export async function joinCluster(listening: Listening, folder: DataFolder): Pro
   const { clusterId, membership } = origin
     ? await rejoin(listening, folder, origin, isMetaCorrupt)
     : await findCluster(listening, folder, isMetaCorrupt);
-  markPeers(membership, nodeDisk(), options.dataFolder, (err) =>
+  markPeers(membership, options.host.disk, options.dataFolder, (err) =>
     logger.warn({ err }, "Cannot record in the data folder that this node has peers"),
   );
   const meta = folder.log(metaGroup);
@@ -97,7 +92,7 @@ export async function joinCluster(listening: Listening, folder: DataFolder): Pro
     clusterId,
     membership,
     foundingLevels: levelsUpTo(stored?.standaloneLevel ?? membership.foundingLevel),
-    others: new OtherNodes({ membership, transports, certificates, isBlocked }),
+    others: new OtherNodes({ membership, transports, certificates, isBlocked, random: options.host.random.fraction }),
     isMetaRebuilt: isMetaCorrupt,
     // A node whose catalogue was rebuilt must wait for a leader, because it knows no streams until it hears from one.
     mayServeLeaderless: origin !== undefined && !isMetaCorrupt,
@@ -116,8 +111,8 @@ async function storedOrigin(folder: DataFolder, isMetaCorrupt: boolean): Promise
   }
 }
 
-async function createCluster(folder: DataFolder, { logger }: ClusterNodeOptions): Promise<Origin> {
-  const clusterId = newClusterId(systemClock.nowMicros(), systemRandom.bytes(16));
+async function createCluster(folder: DataFolder, { host, logger }: ClusterNodeOptions): Promise<Origin> {
+  const clusterId = newClusterId(host.clock.nowMicros(), host.random.bytes(16));
   const voters = [selfOf(folder)];
   const firstBatch = firstBatchOf(clusterId, voters, supportedLevels);
   await createMeta(folder, firstBatch);
@@ -146,7 +141,7 @@ async function copyMeta(
 ): Promise<void> {
   const { fault, logger } = options;
   options.progress("the list of streams is corrupt on this node: waiting to copy it from another node");
-  await rebuildMeta({ ...member, clock: systemClock, logger, isStopped: () => fault.isRaised });
+  await rebuildMeta({ ...member, clock: options.host.clock, logger, isStopped: () => fault.isRaised });
   fault.throwIfRaised();
 }
 
@@ -216,7 +211,9 @@ async function startMembership(
     logger,
     ...(clusterId === undefined ? {} : { clusterId }),
     peerAddress,
-    apiUrl: cluster.advertiseApi ?? `${api.scheme}://${advertisedAddress(api.host, api.port, machineAddresses())}`,
+    apiUrl:
+      cluster.advertiseApi ??
+      `${api.scheme}://${advertisedAddress(api.host, api.port, options.host.network.addresses())}`,
     firstBatch() {
       // Otherwise nodes whose catalogues are all corrupt would rebuild them from each other, and so delete every copy.
       if (folder.log(metaGroup)?.corruption !== undefined && current.replicating === undefined) return undefined;
@@ -227,22 +224,22 @@ async function startMembership(
     voters: () => current.replicating?.driver.group(metaGroup)?.voters.map(nodeOf) ?? [],
     requiredLevels: () => supportedLevels.filter((level) => current.routing?.streams.catalogue.uses(level)),
     throttledLog,
-    clock: systemClock,
+    clock: options.host.clock,
     isLost: (node, disk) => current.isLost(`${node}/${disk}`),
-    hasFolder: () => isAtPath(folder, dataFolder),
+    hasFolder: () => isAtPath(folder, options),
     mustEnd(why) {
       current.replicating?.driver.stop();
       fault.raise(why);
     },
     net,
-    resolve: resolveHost,
-    random: systemRandom,
-    disk: nodeDisk(),
+    resolve: options.host.network.resolve,
+    random: options.host.random,
+    disk: options.host.disk,
     hash: systemHash,
   });
   disposal.defer("membership", async (limits) => {
     // Without the announcement, the other nodes would declare this one dead.
-    await waitAtMost(systemClock, membership.leave(), limits.leaveMaxMs());
+    await waitAtMost(options.host.clock, membership.leave(), limits.leaveMaxMs());
     membership.stop();
   });
   current.reach({ node: folder.nodeId, membership });
@@ -254,10 +251,10 @@ async function startMembership(
 async function waitFor<T>(
   what: Promise<T>,
   membership: Membership,
-  { progress, fault }: ClusterNodeOptions,
+  { host, progress, fault }: ClusterNodeOptions,
 ): Promise<T> {
   const report = () => progress(membership.waitsFor ?? "looking for other nodes", membership.isCopy);
-  const timer = every(systemClock, progressIntervalMs, report, { startsNow: true });
+  const timer = every(host.clock, progressIntervalMs, report, { startsNow: true });
   try {
     return await fault.race(what);
   } finally {
@@ -269,8 +266,8 @@ function selfOf({ nodeId, diskId }: DataFolder, generation = 0): ReplicaId {
   return replicaId(nodeId, hexOf(diskId), generation);
 }
 
-/** Whether the open data folder is still at `path`, that is, it has not been moved or unmounted. */
-async function isAtPath({ diskId }: DataFolder, path: string): Promise<boolean> {
-  const found = await loadId(nodeDisk(), path, systemHash);
+/** Whether the open data folder is still at its path, that is, it has not been moved or unmounted. */
+async function isAtPath({ diskId }: DataFolder, { host, dataFolder }: ClusterNodeOptions): Promise<boolean> {
+  const found = await loadId(host.disk, dataFolder, systemHash);
   return found !== undefined && sameBytes(found.diskId, diskId);
 }

@@ -3,9 +3,6 @@
  * @module
  */
 
-import { machineAddresses } from "../../host/addresses.ts";
-import { systemClock } from "../../host/clock.ts";
-import { lookupToConnect } from "../../host/name-lookup.ts";
 import { Http2Client } from "../../http/http2-client.ts";
 import { advertisedAddress } from "../../membership/advertised-address.ts";
 import { ThrottledLog } from "../../membership/throttled-log.ts";
@@ -38,25 +35,21 @@ export interface Listening {
   readonly throttledLog: ThrottledLog;
 }
 
-/** Options for connections to other nodes. */
-const connectionOptions = {
-  clock: systemClock,
-  connectMaxMs: roundTripMaxMs,
-  pingIntervalMs: 2_000,
-  lookup: lookupToConnect,
-};
+const pingIntervalMs = 2_000;
 
 /** Opens the peer port. It rejects a request as "not ready" until the stage that serves it. @throws {ListenError} */
 export async function listenForPeers(options: ClusterNodeOptions): Promise<Listening> {
   const { logger, tls, isBlocked, disposal } = options;
+  const { clock, network } = options.host;
   const { peerListen, advertisePeer } = options.cluster;
   const current = new CurrentStage();
-  const certificates = tls && new CertificateWatch({ files: tls.files, isBlocked, clock: systemClock });
-  const throttledLog = new ThrottledLog(logger, systemClock);
+  const certificates = tls && new CertificateWatch({ files: tls.files, isBlocked, clock });
+  const throttledLog = new ThrottledLog(logger, clock);
   const port = createPeerPort({
     ...servicesOf(current, options),
     throttledLog,
-    clock: systemClock,
+    clock,
+    sockets: network,
     logger,
     tls: tls && { ...tls, connections: certificates?.connections },
     isBlocked,
@@ -72,10 +65,10 @@ export async function listenForPeers(options: ClusterNodeOptions): Promise<Liste
   const connect = connector(options, certificates);
   // If TLS is required, remember which node the certificate at each address belongs to. If TLS is optional, don't:
   // the next server at the same address may have no certificate.
-  const transports = new Transports((url, reached) => connect(url, tls?.isRequired ? { reached } : {}), systemClock);
+  const transports = new Transports((url, reached) => connect(url, tls?.isRequired ? { reached } : {}), clock);
   disposal.defer("peers", () => transports.close());
 
-  const peerAddress = advertisePeer ?? advertisedAddress(peerListen.host, address.port, machineAddresses());
+  const peerAddress = advertisePeer ?? advertisedAddress(peerListen.host, address.port, network.addresses());
   logger.info({ peerAddress }, `Other nodes reach this node at ${peerAddress}`);
   return {
     options,
@@ -92,7 +85,7 @@ export async function listenForPeers(options: ClusterNodeOptions): Promise<Liste
 
 function servicesOf(
   current: CurrentStage,
-  { health, loopDelay, turns }: ClusterNodeOptions,
+  { host: { clock }, health, loopDelay, turns }: ClusterNodeOptions,
 ): Pick<
   PeerPortOptions,
   "health" | "members" | "sessions" | "copies" | "systemStreams" | "proposals" | "ends" | "logEnds"
@@ -102,9 +95,9 @@ function servicesOf(
       current.identified && {
         node: current.identified.node,
         health: health(),
-        nowMicros: systemClock.nowMicros(),
+        nowMicros: clock.nowMicros(),
         loopDelayMs: loopDelay.standingMs,
-        activeClients: turns.clients.local(systemClock.monotonicMs()),
+        activeClients: turns.clients.local(clock.monotonicMs()),
         placedEnd: current.serving?.reconciler.placedEnd,
       },
     members: () => current.joining?.membership,
@@ -127,9 +120,16 @@ function servicesOf(
 }
 
 function connector(
-  { tls, isBlocked }: ClusterNodeOptions,
+  { host: { clock, network }, tls, isBlocked }: ClusterNodeOptions,
   certificates: CertificateWatch | undefined,
 ): Listening["connect"] {
+  const connectionOptions = {
+    clock,
+    sockets: network,
+    lookup: network.lookup,
+    connectMaxMs: roundTripMaxMs,
+    pingIntervalMs,
+  };
   if (tls === undefined) return (url) => new Http2Client(url, connectionOptions);
   return (url, expected) =>
     new Http2Client(url.replace(/^http:/, "https:"), {

@@ -8,6 +8,7 @@ import type { Logger } from "pino";
 import type { Registry } from "prom-client";
 import type { Caller } from "../../access/caller.ts";
 import type { Fault } from "../../base/fault.ts";
+import type { Host } from "../../host/host.ts";
 import type { LoopDelay } from "../../host/loop-delay.ts";
 import type { TlsFiles } from "../../host/tls-files.ts";
 import type { Exchange } from "../../http/exchange.ts";
@@ -22,6 +23,7 @@ import type { Admission } from "../../stream/admission.ts";
 import type { AgreedClock } from "../../stream/agreed-clock.ts";
 
 export interface ClusterNodeOptions {
+  readonly host: Host;
   readonly cluster: ClusterOptions;
   /** Absolute path of the data folder. */
   readonly dataFolder: string;

@@ -4,9 +4,7 @@
  */
 
 import { errorMessageOf } from "../../base/thrown.ts";
-import { systemClock } from "../../host/clock.ts";
 import { systemHash } from "../../host/hash.ts";
-import { randomFraction } from "../../host/random.ts";
 import { isShortLived } from "../../model/lifetime.ts";
 import { askCopies } from "../../peer/copies.ts";
 import { askActiveClients, askClock, askLoopDelay } from "../../peer/health.ts";
@@ -50,7 +48,7 @@ export async function startReplication(joined: Joined): Promise<Replicating> {
   const describe = (id: number) => current.describeStream(id);
   const watch = new ReplicationWatch({
     missedAfterMs: missedAfterHeartbeats * lanSettings.heartbeatMs,
-    nowMs: () => systemClock.monotonicMs(),
+    nowMs: () => options.host.clock.monotonicMs(),
     roundTrip: (peer, ms) => current.serving?.metrics.roundTrip(peer, ms),
   });
   if (joined.isMetaRebuilt) watch.renewed += 1;
@@ -59,6 +57,7 @@ export async function startReplication(joined: Joined): Promise<Replicating> {
     {
       clusterId,
       node,
+      clock: options.host.clock,
       hash: systemHash,
       addressOf: (peer) => membership.addressOf(peer),
       connect: (url, peer) => connect(url, { node: peer }),
@@ -80,9 +79,9 @@ export async function startReplication(joined: Joined): Promise<Replicating> {
     incarnation: folder.incarnation,
     folder,
     net: network,
-    clock: systemClock,
+    clock: options.host.clock,
     hash: systemHash,
-    random: randomFraction,
+    random: options.host.random.fraction,
     settings: lanSettings,
     broken: options.fault.raise,
     traces,
@@ -93,7 +92,7 @@ export async function startReplication(joined: Joined): Promise<Replicating> {
   });
   disposal.defer("peers", () => driver.stop());
   const isFull = () => driver.options.folder.noSpace !== undefined;
-  const lagLog = new LagLog({ core: driver.core, describe, isFull, clock: systemClock, logger });
+  const lagLog = new LagLog({ core: driver.core, describe, isFull, clock: options.host.clock, logger });
   disposal.defer("streams", () => lagLog.stop());
   const voters = () => (driver.core.group(metaGroup)?.log.voters ?? []).map(nodeOf);
   const otherVoters = () => voters().filter((voter) => voter !== node);
@@ -113,7 +112,7 @@ export async function startReplication(joined: Joined): Promise<Replicating> {
   const streamGuard = streamGuardOf(joined, driver);
   const logs: ClusterReplicas = replicasOf(joined, driver, watch, streamGuard);
   const probes = new PeerProbes({
-    clock: systemClock,
+    clock: options.host.clock,
     ping: (peer) => joined.others.ask(peer, (transport) => askLoopDelay(transport, peer)),
     peers: () =>
       membership
@@ -157,7 +156,7 @@ function replicasOf(
         regions: new Map(members.map(({ id, region }) => [id, region])),
         alive: (node: string) => up.has(node),
       };
-      return placer.place(request, writerAt, systemClock.monotonicMs());
+      return placer.place(request, writerAt, options.host.clock.monotonicMs());
     },
     endLog: (group, replica) =>
       current.routing?.routed.endLog(group, replica) ?? Promise.reject(new NotLeaderError(group, null)),
@@ -189,7 +188,7 @@ function replicasOf(
 function rebuildGuardOf({ options, current, folder, clusterId, others }: Joined): RebuildGuard {
   return new RebuildGuard({
     folder,
-    clock: systemClock,
+    clock: options.host.clock,
     async askCopies(groups) {
       const nodes = others.mayBeUp().map(({ id }) => id);
       const ask = (node: string) =>

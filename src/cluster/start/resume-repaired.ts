@@ -5,8 +5,6 @@
 import { isBug } from "../../base/assert.ts";
 import { every } from "../../base/every.ts";
 import { errorMessageOf } from "../../base/thrown.ts";
-import { systemClock } from "../../host/clock.ts";
-import { nodeDisk } from "../../host/node-disk.ts";
 import { keepRepaired, repairedIn } from "../../log/repaired-marker.ts";
 import type { Proposals } from "../../peer/leader-rpcs.ts";
 import { itself } from "../../routing/peers.ts";
@@ -28,19 +26,19 @@ export function resumeRepairedStreams(
     obstacle = why;
   };
   const round = async () => {
-    const ids = await repairedIn(nodeDisk(), dataFolder);
+    const ids = await repairedIn(options.host.disk, dataFolder);
     if (ids.length === 0) {
       timer.cancel();
       return report(undefined);
     }
     const { waitingIds, missing } = await cluster.resumeRepaired({ node, ids }, itself);
-    await keepRepaired(nodeDisk(), dataFolder, waitingIds);
+    await keepRepaired(options.host.disk, dataFolder, waitingIds);
     const hint = `Start ${missing.join(", ")}, which may have the lost records. To do without, see "tailrace cluster recover"`;
     report(missing.length > 0 ? hint : undefined);
   };
   // The first pause lets gossip find the observers.
   const pauseMs = () => startedMaxMs + pausePerStreamMs * streams.count;
-  const timer = every(systemClock, pauseMs, () =>
+  const timer = every(options.host.clock, pauseMs, () =>
     round().catch((error: unknown) => (isBug(error) ? fault.raise(error) : report(errorMessageOf(error)))),
   );
   disposal.defer("streams", () => timer.cancel());

@@ -4,7 +4,6 @@
  */
 
 import { sleep } from "../../base/sleep.ts";
-import { systemClock } from "../../host/clock.ts";
 import { Forward } from "../../peer/forward.ts";
 import { askPlacedEnd, askWhetherReads } from "../../peer/health.ts";
 import { askSizes } from "../../peer/stream-sizes.ts";
@@ -50,7 +49,7 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
     addressOf: (peer) => membership.addressOf(peer),
     apiUrlOf: (peer) => others.member(peer)?.apiUrl ?? "",
     connect: (url, peer) => connect(url, { node: peer }),
-    clock: systemClock,
+    clock: options.host.clock,
     answerMaxMs: limits.forwardMaxMs,
   });
   disposal.defer("peers", () => forward.close());
@@ -70,7 +69,7 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
     driver.options.folder.onCommit((id) => streams.quotas.resized(id)),
   );
   const contacts: Contacts = new Contacts({
-    clock: systemClock,
+    clock: options.host.clock,
     // Any response will do. This question waits longer than the one for health, which a far node may miss.
     ping: async (peer) => (await others.ask(peer, (to) => askWhetherReads(to, peer, "many_streams"))) !== undefined,
     alive,
@@ -84,7 +83,7 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
     peers: forward,
     contacts,
     probes: replicating.probes,
-    clock: systemClock,
+    clock: options.host.clock,
     limits,
     createOnAppend,
     canLead: () => !options.isStopping() && !replicating.isFull(),
@@ -103,7 +102,7 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
     driver,
     streams,
     membership,
-    clock: systemClock,
+    clock: options.host.clock,
     logger,
     votersWanted: cluster.votersWanted,
     isObserver: cluster.role === "observer",
@@ -124,7 +123,7 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
     isObserver: cluster.role === "observer",
     newcomer: newcomerOf(replicating, streams, reconciler),
     meta: () => driver.core.group(metaGroup),
-    clock: systemClock,
+    clock: options.host.clock,
     logger,
     group: (id) => driver.core.group(id),
     isCatalogueCurrent: () => replicating.logs.isCatalogueCurrent,
@@ -156,7 +155,7 @@ function newcomerOf(replicating: Replicating, streams: LocalStreams, reconciler:
       if (leader === undefined) return reconciler.placedEnd;
       return await others.ask(leader, (transport) => askPlacedEnd(transport, leader));
     },
-    clock: systemClock,
+    clock: options.host.clock,
     logger: options.logger,
   });
 }
@@ -207,17 +206,17 @@ export function catalogueProblem({ driver }: Replicating): string | undefined {
 }
 
 async function waitForLeader({ options, driver, mayServeLeaderless }: Replicating): Promise<void> {
-  const sinceMs = systemClock.monotonicMs();
+  const sinceMs = options.host.clock.monotonicMs();
   options.progress("waiting for a leader of the cluster");
   while (driver.core.group(metaGroup)?.commitIsCurrent !== true) {
-    if (mayServeLeaderless && systemClock.monotonicMs() > sinceMs + leaderWaitMs) {
+    if (mayServeLeaderless && options.host.clock.monotonicMs() > sinceMs + leaderWaitMs) {
       options.logger.error(
         "No leader of the cluster was found. Streams can be neither read nor written until there is one. " +
           "A majority of the voters must be up and reach each other",
       );
       return;
     }
-    await sleep(systemClock, leaderCheckIntervalMs);
+    await sleep(options.host.clock, leaderCheckIntervalMs);
     options.fault.throwIfRaised();
   }
 }

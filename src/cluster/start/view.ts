@@ -3,7 +3,6 @@
  * @module
  */
 
-import { systemClock } from "../../host/clock.ts";
 import { askCopies, askDisk } from "../../peer/copies.ts";
 import { askPushKeys, askWhetherReads } from "../../peer/health.ts";
 import type { NodeId } from "../../raft/types.ts";
@@ -46,7 +45,7 @@ export interface ClusterNode {
 
 export function serveCluster(routing: Routing, rewindConsumers: RewindConsumers): ClusterNode {
   const { options, driver, others, routed, forward, reconciler, readiness } = routing;
-  const abdication = new Abdication({ driver, canLead: (node) => others.canLead(node), clock: systemClock });
+  const abdication = new Abdication({ driver, canLead: (node) => others.canLead(node), clock: options.host.clock });
   options.disposal.defer("streams", () => abdication.stop());
   const view = openView(routing, rewindConsumers);
   const repairedProblem = resumeRepairedStreams(routing, view);
@@ -85,7 +84,7 @@ function openView(routing: Routing, rewindConsumers: RewindConsumers): LocalView
     health,
     askHealthOf,
     rewindConsumers,
-    clock: systemClock,
+    clock: options.host.clock,
     peers: forward,
     archive: options.archive,
     route: (requester) => routed.metaRoute(requester),
@@ -100,7 +99,7 @@ function openView(routing: Routing, rewindConsumers: RewindConsumers): LocalView
     votersWanted: cluster.votersWanted,
     watch,
     sweep,
-    healths: new PeerHealthCache(askHealthOf, systemClock),
+    healths: new PeerHealthCache(askHealthOf, options.host.clock),
     streamOf: (id) => streams.byId(id),
     askDiskOf: (node) => others.ask(node, (transport) => askDisk(transport, clusterId, node)),
     caughtUp: (requester, what) => routed.caughtUp(requester, "", what),

@@ -3,6 +3,7 @@
  * *active* until they are released. A log that isn't active doesn't change, so sums over all logs visit only active ones.
  * @module
  */
+import { present } from "../../base/assert.ts";
 import type { LogState } from "./log-state.ts";
 
 /** A log as `ActiveLogs` sees it. */
@@ -16,6 +17,10 @@ export class ActiveLogs {
   readonly #max: number;
   /** Oldest first. */
   readonly #logs = new Set<ReleasableLog>();
+  /** Kept between releases, because a new iterator would have to skip all the entries that they have deleted. */
+  #oldest: Iterator<ReleasableLog, undefined> | undefined;
+  /** May still have logs that were repaired. */
+  readonly #corrupt = new Set<ReleasableLog>();
   #inactiveUnflushedBytes = 0;
   /** Number of logs that the next attempt tries to release. */
   #due = 0;
@@ -31,19 +36,26 @@ export class ActiveLogs {
     return bytes;
   }
 
-  /** Number of corrupt logs. They are always active. */
+  /** Number of corrupt logs. Each health check asks for it, so it visits no other logs. */
   get corruptCount(): number {
-    let count = 0;
-    for (const { state } of this.#logs) if (state.corruption !== undefined) count++;
-    return count;
+    for (const log of this.#corrupt) if (log.state.corruption === undefined) this.#corrupt.delete(log);
+    return this.#corrupt.size;
+  }
+
+  corrupted(log: ReleasableLog): void {
+    this.#corrupt.add(log);
   }
 
   /** Counts a new log, which is not active yet. */
-  add({ state }: ReleasableLog): void {
-    this.#inactiveUnflushedBytes += state.unflushed.bytes;
+  add(log: ReleasableLog): void {
+    this.#inactiveUnflushedBytes += log.state.unflushed.bytes;
+    if (log.state.corruption !== undefined) this.corrupted(log);
   }
 
   remove(log: ReleasableLog): void {
+    this.#corrupt.delete(log);
+    // An iterator that stands still retains every earlier table of its set.
+    this.#oldest = undefined;
     if (!this.#logs.delete(log)) this.#inactiveUnflushedBytes -= log.state.unflushed.bytes;
   }
 
@@ -58,8 +70,9 @@ export class ActiveLogs {
   }
 
   #releaseOldest(): void {
-    for (const log of this.#logs) {
-      if (this.#due-- === 0 || this.#logs.size <= this.#max) break;
+    for (; this.#due > 0 && this.#logs.size > this.#max; this.#due--) {
+      this.#oldest ??= this.#logs.values();
+      const log = present(this.#oldest.next().value, "the set isn't empty");
       this.#logs.delete(log);
       if (log.release()) this.add(log);
       else this.#logs.add(log);

@@ -443,7 +443,10 @@ export interface DataFolder {
   /** How many times the folder has been opened, including this time. */
   readonly incarnation: number;
   readonly report: RecoveryReport;
+  /** Visits all logs that were used recently. */
   readonly metrics: LogMetrics;
+  /** The number of corrupt logs. */
+  readonly corruptLogs: number;
   /**
    * Why the disk rejects appends; `undefined` if it has free space. The value may be up to half a second old. All
    * appends are rejected if the code is `free_space_reserve`, otherwise only some.

@@ -1,7 +1,7 @@
 import * as path from "node:path";
-import type { Disk, DiskReads } from "../../host/disk.ts";
-import { lockFolder, lockFolderToRead } from "../../host/folder-lock.ts";
-import { nodeDisk } from "../../host/node-disk.ts";
+import type { DiskReads } from "../../host/disk.ts";
+import { lockFolderToRead } from "../../host/folder-lock.ts";
+import type { OfflineHost } from "../../host/host.ts";
 import { readOnlyDisk } from "../../host/read-only-disk.ts";
 import { DataFolderError } from "../../model/disk-errors.ts";
 
@@ -41,8 +41,12 @@ export async function readingFolder<T>(folder: string, work: (folder: ReadFolder
  * a disk whose `lock` is a no-op, and can open the folder's logs.
  * @throws {DataFolderError} A node has the folder open.
  */
-export async function changingFolder<T>(folder: string, work: (disk: Disk) => Promise<T>): Promise<T> {
-  const lock = await lockFolder(folder);
+export async function changingFolder<T>(
+  host: OfflineHost,
+  folder: string,
+  work: (host: OfflineHost) => Promise<T>,
+): Promise<T> {
+  const lock = await host.disk.lock(folder);
   if (!lock) {
     throw new DataFolderError(
       `The data folder ${folder} is in use by a running node`,
@@ -50,7 +54,7 @@ export async function changingFolder<T>(folder: string, work: (disk: Disk) => Pr
     );
   }
   try {
-    return await work({ ...nodeDisk(), lock: async () => ({ release: async () => {} }) });
+    return await work({ ...host, disk: { ...host.disk, lock: async () => ({ release: async () => {} }) } });
   } finally {
     await lock.release();
   }

@@ -3,10 +3,12 @@
  * name; TLS is verified for the endpoint's host.
  * @module
  */
-import * as net from "node:net";
+
+import type * as net from "node:net";
 import * as tls from "node:tls";
 import { errorCodeOf } from "../../base/thrown.ts";
 import type { Clock, Timer } from "../../host/clock.ts";
+import type { Sockets } from "../../host/host.ts";
 import type { EndpointUrl } from "./endpoint.ts";
 
 export interface Dialled {
@@ -24,7 +26,7 @@ const addressesPerFamilyMax = 4;
 export function dial(
   endpoint: EndpointUrl,
   checked: readonly string[],
-  clock: Clock,
+  { clock, sockets }: { readonly clock: Clock; readonly sockets: Sockets },
   signal: AbortSignal,
 ): Promise<Dialled> {
   return new Promise((resolve, reject) => {
@@ -49,7 +51,7 @@ export function dial(
       nextTimer?.cancel();
       const address = waiting.shift();
       if (address === undefined) return trying.size === 0 ? fail(whyNotConnected(failure, endpoint)) : undefined;
-      const socket = open(endpoint, address);
+      const socket = open(endpoint, address, sockets);
       trying.add(socket);
       nextTimer = clock.after(nextAddressAfterMs, tryNext);
       const failed = (error: Error) => {
@@ -80,8 +82,8 @@ function alternateFamilies(addresses: readonly string[]): string[] {
   return Array.from({ length: addressesPerFamilyMax }, (_, i) => [ipv4[i] ?? [], ipv6[i] ?? []]).flat(2);
 }
 
-function open({ host, port, isTls }: EndpointUrl, address: string): net.Socket {
-  if (!isTls) return net.connect({ host: address, port });
+function open({ host, port, isTls }: EndpointUrl, address: string, sockets: Sockets): net.Socket {
+  if (!isTls) return sockets.connect({ host: address, port });
   // SNI has neither addresses nor a final dot. Without it, the certificate is verified for the address.
   const name = host === address ? {} : { servername: host.replace(/\.$/, "") };
   // The explicit option overrides NODE_TLS_REJECT_UNAUTHORIZED.

@@ -1,4 +1,5 @@
 /** The client against scripted servers on loopback, in virtual time. test/push/outbound.test.ts covers TLS. */
+
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import * as net from "node:net";
@@ -9,6 +10,7 @@ import { unless } from "../../../test/support/skip.ts";
 import { until } from "../../../test/support/until.ts";
 import { readIpRange } from "../../base/ip-address.ts";
 import { version } from "../../base/version.ts";
+import { systemHost } from "../../host/host.ts";
 import type { Post } from "../types.ts";
 import { discardMaxMs, idleMaxMs } from "./connection.ts";
 import type { DestinationOptions } from "./destinations.ts";
@@ -53,6 +55,7 @@ async function serve(respond: (socket: net.Socket, count: number) => void = (soc
 function client(options: Partial<DestinationOptions> = {}) {
   const clock = new ManualClock(Date.UTC(2030, 0, 1) * 1000);
   const outbound = new GuardedOutbound({
+    sockets: systemHost.network,
     clock,
     allowed: [readIpRange("127.0.0.0/8")],
     resolve: async () => ["127.0.0.1"],

@@ -2,11 +2,13 @@
  * The HTTP client of the sender. It has no code for redirects or proxies, and never lets the runtime look up a name.
  * @module
  */
+
 import { readIpAddress } from "../../base/ip-address.ts";
 import { retryAfterWaitMs } from "../../base/retry-after.ts";
 import { waitAtMost } from "../../base/sleep.ts";
 import { errorMessageOf } from "../../base/thrown.ts";
 import type { Clock } from "../../host/clock.ts";
+import type { Sockets } from "../../host/host.ts";
 import { invalidField } from "../../model/errors.ts";
 import type { Outbound, Post, PostOutcome } from "../types.ts";
 import { Connection, type Request, type Result } from "./connection.ts";
@@ -35,13 +37,15 @@ interface RunningPost {
 
 export class GuardedOutbound implements Outbound {
   readonly #clock: Clock;
+  readonly #sockets: Sockets;
   readonly #destinations: Destinations;
   readonly #pool = new Pool();
   readonly #calls = new Set<RunningPost>();
   #checks = 0;
   #isClosed = false;
 
-  constructor(options: DestinationOptions) {
+  constructor(options: DestinationOptions & { readonly sockets: Sockets }) {
+    this.#sockets = options.sockets;
     this.#clock = options.clock;
     this.#destinations = new Destinations(options);
   }
@@ -114,7 +118,7 @@ export class GuardedOutbound implements Outbound {
       const dialling = new AbortController();
       call.step = "before a connection was made";
       call.cancelStep = () => dialling.abort();
-      const dialled = await dial(endpoint, addresses, this.#clock, dialling.signal);
+      const dialled = await dial(endpoint, addresses, { clock: this.#clock, sockets: this.#sockets }, dialling.signal);
       return this.#pooled(origin, dialled);
     };
     const reused = this.#pool.take(origin, addresses);

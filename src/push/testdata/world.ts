@@ -2,6 +2,7 @@
  * A sender on real streams and groups in memory, in virtual time, with a scripted endpoint.
  * @module
  */
+
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { ManualClock } from "../../../test/support/manual-clock.ts";
 import { MemoryFolder } from "../../../test/support/memory-folder.ts";
@@ -9,6 +10,7 @@ import { streamsOf } from "../../../test/support/streams.ts";
 import { present } from "../../base/assert.ts";
 import { ConsumerLog, clientIdOf } from "../../consumer/consumer-log.ts";
 import { ConsumerGroups } from "../../consumer/groups.ts";
+import { systemRandom } from "../../host/random.ts";
 import type { CloseReason } from "../../model/close-reason.ts";
 import { TailraceError } from "../../model/errors.ts";
 import { defaultLimits } from "../../model/limits.ts";
@@ -98,7 +100,12 @@ export class World {
     const { clock, streams, log, owners } = this;
     this.sender?.stop();
     await this.pass(1);
-    const consumers = new ConsumerLog({ limits: defaultLimits, clock, isDeleted: (id) => streams.isDeleted(id) });
+    const consumers = new ConsumerLog({
+      random: systemRandom,
+      limits: defaultLimits,
+      clock,
+      isDeleted: (id) => streams.isDeleted(id),
+    });
     const outbound = { check: async () => {}, post: (post: Post) => this.#post(post), close() {} };
     this.context = {
       log,

@@ -11,7 +11,9 @@ import type { JwtVerifier } from "../../access/jwt.ts";
 import { Semaphore } from "../../base/semaphore.ts";
 import { waitAtMost } from "../../base/sleep.ts";
 import type { NewEnds } from "../../consumer/rewind.ts";
-import type { Clock } from "../../host/clock.ts";
+import type { EventLoop } from "../../host/clock.ts";
+import type { Sockets } from "../../host/host.ts";
+import type { Random } from "../../host/random.ts";
 import type { TrustedProxies } from "../../host/trusted-proxies.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import { type Address, Port, type PortOptions } from "../../http/port.ts";
@@ -60,7 +62,10 @@ export interface ApiOptions {
   readonly budgets: MemoryBudgets;
   /** Settings of streams that are created by their first append. If absent, appends don't create streams. */
   readonly newStreamSettings?: StreamSettings | undefined;
-  readonly clock: Clock;
+  readonly clock: EventLoop;
+  readonly random: Random;
+  /** Default: those of the runtime. */
+  readonly sockets?: Sockets;
   /** The time by which streams expire. */
   readonly agreedMicros: () => number;
   /** Pass it if other parts of the node share it. */
@@ -172,6 +177,7 @@ export function createApi(options: ApiOptions): Api {
   const api: ApiContext = {
     state: options.state,
     limits,
+    random: options.random,
     newStreamSettings: options.newStreamSettings,
     clock,
     agreedMicros,
@@ -226,6 +232,7 @@ export function createApi(options: ApiOptions): Api {
     listener,
     settings,
     clock,
+    sockets: options.sockets,
     answerStallMaxMs: limits.answerStallMaxMs,
     onRejected: () => metrics.connectionRejected(),
     onTlsFailure: (...failure) => tlsFailures.add(...failure),

@@ -5,6 +5,7 @@ import type { ConsumerGroups } from "../../consumer/groups.ts";
 import type { Receivers } from "../../consumer/receivers.ts";
 import type { RequestShares } from "../../consumer/request-shares.ts";
 import type { Clock } from "../../host/clock.ts";
+import type { Random } from "../../host/random.ts";
 import type { Turns } from "../../http/turns.ts";
 import { TailraceError } from "../../model/errors.ts";
 import type { Limits } from "../../model/limits.ts";
@@ -59,6 +60,7 @@ export interface ApiContext extends Consumers {
   /** Settings of streams that are created by their first append. Undefined if appends don't create streams. */
   readonly newStreamSettings: StreamSettings | undefined;
   readonly clock: Clock;
+  readonly random: Random;
   /** The time by which streams expire. In a cluster, it may differ from `clock`. */
   readonly agreedMicros: () => number;
   readonly metrics: ApiMetrics;

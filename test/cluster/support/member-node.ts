@@ -6,7 +6,7 @@
 import * as fs from "node:fs/promises";
 import { pino } from "pino";
 import { gossipSettings } from "../../../src/gossip/settings.ts";
-import { type Clock, systemClock } from "../../../src/host/clock.ts";
+import { type EventLoop, systemClock } from "../../../src/host/clock.ts";
 import type { Disk } from "../../../src/host/disk.ts";
 import { systemHash } from "../../../src/host/hash.ts";
 import { resolveHost } from "../../../src/host/name-lookup.ts";
@@ -71,7 +71,7 @@ export class MemberNode {
     await fs.mkdir(folder, { recursive: true });
     const log: string[] = [];
     const logger = pino({ base: null }, { write: (line: string) => log.push(JSON.parse(line).msg) });
-    const clock: Clock = { ...systemClock, nowMicros: () => systemClock.nowMicros() + aheadSeconds * 1e6 };
+    const clock: EventLoop = { ...systemClock, nowMicros: () => systemClock.nowMicros() + aheadSeconds * 1e6 };
     const throttledLog = new ThrottledLog(logger, clock);
     let membership: Membership | undefined;
     const port = createPeerPort({

@@ -61,6 +61,7 @@ export class TestNode {
     });
     const network = new PeerNetwork(
       {
+        clock: systemClock,
         ...{ clusterId: "test", node: id, hash: systemHash, addressOf: (node) => addresses.get(node) },
         connect: (address) => new Http2Client(address, { clock: systemClock }),
         isLost: () => false,

@@ -146,7 +146,7 @@ export class ServedNode {
     };
     const endLog = (group: number) => logs.replica(group)?.end() ?? Promise.reject(new NotLeaderError(group, null));
     const network = new PeerNetwork(
-      { ...way, hash: systemHash, isLost: () => false, onProtocolError: () => {}, endLog },
+      { clock: systemClock, ...way, hash: systemHash, isLost: () => false, onProtocolError: () => {}, endLog },
       () => driver,
     );
     const driver: RaftDriver = new RaftDriver({

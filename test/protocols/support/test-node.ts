@@ -7,7 +7,7 @@ import { pino } from "pino";
 import { Registry } from "prom-client";
 import type { JwtVerifier } from "../../../src/access/jwt.ts";
 import type { TlsPaths } from "../../../src/base/tls-options.ts";
-import { type Clock, systemClock } from "../../../src/host/clock.ts";
+import { type EventLoop, systemClock } from "../../../src/host/clock.ts";
 import { TlsFiles } from "../../../src/host/tls-files.ts";
 import { defaultLimits, type Limits } from "../../../src/model/limits.ts";
 import type { MemoryBudgets } from "../../../src/model/memory-budgets.ts";
@@ -50,7 +50,7 @@ export interface TestNodeOptions {
   readonly settings?: Partial<ApiSettings>;
   readonly createOnAppend?: boolean;
   /** The clock for the API's waits and deadlines. */
-  readonly apiClock?: Clock;
+  readonly apiClock?: EventLoop;
   /** By default, a free port. */
   readonly port?: number;
   /** Wraps the streams that the API uses. */

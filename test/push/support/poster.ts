@@ -1,9 +1,12 @@
 /** Posts to each URL of its arguments in turn, and prints the outcomes as JSON. Every name resolves to 127.0.0.1. */
+
 import { readIpRange } from "../../../src/base/ip-address.ts";
 import { systemClock } from "../../../src/host/clock.ts";
+import { systemHost } from "../../../src/host/host.ts";
 import { GuardedOutbound } from "../../../src/push/outbound/outbound.ts";
 
 const outbound = new GuardedOutbound({
+  sockets: systemHost.network,
   clock: systemClock,
   allowed: [readIpRange("127.0.0.1")],
   resolve: async () => ["127.0.0.1"],

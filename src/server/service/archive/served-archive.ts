@@ -22,9 +22,7 @@ import type { Fault } from "../../../base/fault.ts";
 import { shared } from "../../../base/shared-run.ts";
 import { settlesWithin } from "../../../base/sleep.ts";
 import { hex } from "../../../base/units.ts";
-import { systemClock } from "../../../host/clock.ts";
-import { nodeDisk } from "../../../host/node-disk.ts";
-import { systemRandom } from "../../../host/random.ts";
+import type { Host } from "../../../host/host.ts";
 import { endOf, keptBytesOf } from "../../../model/archive-list.ts";
 import { isBucket } from "../../../model/archive-location.ts";
 import { TailraceError } from "../../../model/errors.ts";
@@ -55,6 +53,7 @@ import { clusterLogs } from "./cluster-logs.ts";
 import { strandedNotices, strandedPage, strandedRecords } from "./stranded.ts";
 
 export interface ServedArchiveOptions {
+  readonly host: Pick<Host, "clock" | "random" | "disk">;
   readonly store: OpenStore;
   readonly location: string;
   readonly cacheBytes?: number | undefined;
@@ -99,12 +98,13 @@ const adoptionMaxMs = 10_000;
 export class ServedArchive implements ArchiveView {
   readonly live: NodeArchive;
   readonly #options: ServedArchiveOptions;
+  readonly #clock: Host["clock"];
   readonly #location: string;
   readonly #cacheBytes: number;
   readonly #readOwner = shared(() => this.#created.then(() => this.live.ownership.read()));
   readonly #retryBadObjects = shared(() => this.live.retryBadObjects());
   /** The same for each attempt, because the write of a failed one may still arrive. */
-  readonly #claimId = hex(systemRandom.bytes(16));
+  readonly #claimId: string;
   readonly #claim = shared(() =>
     this.live.ownership.claim(this.#streams.catalogue.uses(firstLevel) ? this.#claimId : undefined),
   );
@@ -118,7 +118,9 @@ export class ServedArchive implements ArchiveView {
 
   constructor(options: ServedArchiveOptions) {
     const { location, cacheBytes = defaultCacheBytes, sweepIntervalMs = defaultSweepIntervalMs } = options;
-    const { store, logger, fault, time } = options;
+    const { host, store, logger, fault, time } = options;
+    this.#clock = host.clock;
+    this.#claimId = hex(host.random.bytes(16));
     this.#options = options;
     this.#location = location;
     this.#cacheBytes = cacheBytes;
@@ -126,9 +128,9 @@ export class ServedArchive implements ArchiveView {
       store,
       cacheBytes,
       sweepIntervalMs,
-      clock: systemClock,
+      clock: this.#clock,
       time,
-      pause: takeTurn,
+      pause: () => takeTurn(host.clock),
       broken: fault.raise,
       notify: (activity, problem) => {
         if (problem !== undefined) return logger.warn({ activity }, problem);
@@ -176,7 +178,7 @@ export class ServedArchive implements ArchiveView {
   }
 
   async status(): Promise<ArchiveNode> {
-    const retried = settlesWithin(systemClock, this.#retryBadObjects(), archiveProbeMaxMs);
+    const retried = settlesWithin(this.#clock, this.#retryBadObjects(), archiveProbeMaxMs);
     const [ownership, isLoaded] = await Promise.all([this.#ownership(), this.#loadStreams(), retried]);
     const { backlog, lastSweepMicros, cachedBytes } = this.live;
     const failedClaim = this.#isInUse ? undefined : this.#failedClaim;
@@ -202,7 +204,7 @@ export class ServedArchive implements ArchiveView {
 
   async claim(): Promise<boolean> {
     const claiming = this.#claimAndReport();
-    if (await settlesWithin(systemClock, claiming, archiveProbeMaxMs)) return await claiming;
+    if (await settlesWithin(this.#clock, claiming, archiveProbeMaxMs)) return await claiming;
     const why = `the claim to its location has not finished within ${archiveProbeMaxMs / 1000} s, and continues`;
     throw notReady("Cannot begin to use the archive", why);
   }
@@ -216,7 +218,7 @@ export class ServedArchive implements ArchiveView {
       if (!(error instanceof ArchiveError)) throw error;
       const message = `Cannot begin to use the archive. ${error.message}`;
       if (message !== this.#failedClaim?.message) this.#options.logger.warn({ activity: "claim" }, message);
-      this.#failedClaim = { activity: "claim", message, atMicros: systemClock.nowMicros() };
+      this.#failedClaim = { activity: "claim", message, atMicros: this.#clock.nowMicros() };
       return false;
     }
   }
@@ -225,7 +227,7 @@ export class ServedArchive implements ArchiveView {
     const { ownership } = this.live;
     const previous = await explained("Cannot adopt the archive", this.#within(ownership.adopt(options), adoptionMaxMs));
     this.#known = undefined;
-    this.#recoveredAtMicros = systemClock.nowMicros();
+    this.#recoveredAtMicros = this.#clock.nowMicros();
     const previousClusterId = previous?.clusterId ?? "";
     const adopted = previousClusterId !== ownership.self.clusterId;
     if (adopted) this.#options.logger.warn(`This cluster has adopted the archive at ${this.#location}`);
@@ -306,18 +308,18 @@ export class ServedArchive implements ArchiveView {
 
   /** Resolves with whether `archivedBytes` is complete. */
   async #loadStreams(): Promise<boolean> {
-    const endMs = systemClock.monotonicMs() + loadingMaxMs;
+    const endMs = this.#clock.monotonicMs() + loadingMaxMs;
     for (const stream of this.#countedStreams()) {
       if (stream.isLoaded) continue;
-      const leftMs = endMs - systemClock.monotonicMs();
-      if (leftMs <= 0 || !(await settlesWithin(systemClock, stream.ready(), leftMs))) return false;
+      const leftMs = endMs - this.#clock.monotonicMs();
+      if (leftMs <= 0 || !(await settlesWithin(this.#clock, stream.ready(), leftMs))) return false;
     }
     return true;
   }
 
   /** Nothing repeats a failed read, so its error ages. */
   get #problems(): Problem[] {
-    const readsSinceMicros = systemClock.nowMicros() - readErrorMaxAgeMs * 1000;
+    const readsSinceMicros = this.#clock.nowMicros() - readErrorMaxAgeMs * 1000;
     return this.live.problems.filter(
       ({ activity, atMicros }) =>
         atMicros > this.#recoveredAtMicros && (activity !== "read" || atMicros > readsSinceMicros),
@@ -326,7 +328,7 @@ export class ServedArchive implements ArchiveView {
 
   #refreshObstacle(): void {
     const known = this.#known;
-    const isCurrent = known && (known.obstacle === "" || systemClock.monotonicMs() - known.atMs < obstacleMaxAgeMs);
+    const isCurrent = known && (known.obstacle === "" || this.#clock.monotonicMs() - known.atMs < obstacleMaxAgeMs);
     if (isCurrent || this.#isRefreshing) return;
     this.#isRefreshing = true;
     void this.#ownership()
@@ -337,10 +339,10 @@ export class ServedArchive implements ArchiveView {
   }
 
   async #ownership(): Promise<OwnershipFacts> {
-    const startMicros = systemClock.nowMicros();
+    const startMicros = this.#clock.nowMicros();
     const facts = await this.#readOwnership();
     if (this.#known?.obstacle && facts.obstacle === "") this.#recoveredAtMicros = startMicros;
-    this.#known = { obstacle: facts.obstacle, atMs: systemClock.monotonicMs() };
+    this.#known = { obstacle: facts.obstacle, atMs: this.#clock.monotonicMs() };
     return facts;
   }
 
@@ -365,14 +367,12 @@ export class ServedArchive implements ArchiveView {
   async #createFolder(): Promise<void> {
     if (this.#options.isInCluster || isBucket(this.#location)) return;
     // If this fails, the first request fails with a better error.
-    await nodeDisk()
-      .makeFolder(path.resolve(this.#location), { isPrivate: true })
-      .catch(() => {});
+    await this.#options.host.disk.makeFolder(path.resolve(this.#location), { isPrivate: true }).catch(() => {});
   }
 
   /** The store's own deadlines are too long for a client that waits. @throws {ArchiveError} */
   async #within<T>(work: Promise<T>, maxMs: number): Promise<T> {
-    if (await settlesWithin(systemClock, work, maxMs)) return await work;
+    if (await settlesWithin(this.#clock, work, maxMs)) return await work;
     const hint = isBucket(this.#location) ? "Check the endpoint, the network and the credentials" : "Check its mount";
     throw new ArchiveError({ why: `${this.#location} has not answered within ${maxMs / 1000} s`, hint });
   }

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { ManualClock } from "../../../../test/support/manual-clock.ts";
 import { createAccessToken } from "../../../access/access-token.ts";
+import { systemRandom } from "../../../host/random.ts";
 import type { ClusterTokens } from "../../../routing/cluster-view.ts";
 import type { StoredToken } from "../../../wire/catalogue.ts";
 import { AccessTokens, tokensCutOffMaxMs, tokensWaitingMax } from "./access-tokens.ts";
@@ -27,7 +28,7 @@ class TestCluster implements ClusterTokens {
   }
 
   create(expiresMicros = 9e12): string {
-    const { id, text, secretHash } = createAccessToken();
+    const { id, text, secretHash } = createAccessToken(systemRandom);
     const creator = { name: "cert:a", roles: [], isAdministrator: false };
     const rights = { operations: ["read", "fly"], streams: ["orders/*"] };
     this.committed.set(id, { id, secretHash, ...rights, creator, createdMicros: 0, expiresMicros });
@@ -127,7 +128,7 @@ describe("access tokens", () => {
     const known = cluster.create();
     await tokens.verify(known);
     cluster.caughtUp = () => new Promise(() => {});
-    const verify = () => tokens.verify(createAccessToken().text);
+    const verify = () => tokens.verify(createAccessToken(systemRandom).text);
     const waiting = Array.from({ length: tokensWaitingMax }, async () => await assert.rejects(async () => verify()));
     await assert.rejects(async () => await verify(), {
       reason: "not_ready",
@@ -135,7 +136,8 @@ describe("access tokens", () => {
       facts: { retryAfterMs: 1_000, limit: { name: "tokens_waiting_max", value: tokensWaitingMax } },
     });
     await tokens.verify(known);
-    const fromElsewhere = async () => await tokens.verify(createAccessToken().text, { clientAddress: "192.0.2.7" });
+    const fromElsewhere = async () =>
+      await tokens.verify(createAccessToken(systemRandom).text, { clientAddress: "192.0.2.7" });
     waiting.push(assert.rejects(fromElsewhere, { message: /can't reach the cluster/ }));
     await clock.pass(2_000);
     await Promise.all(waiting);

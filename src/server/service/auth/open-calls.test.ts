@@ -7,6 +7,7 @@ import { createAccessToken } from "../../../access/access-token.ts";
 import type { Caller } from "../../../access/caller.ts";
 import type { Policy } from "../../../access/policy.ts";
 import { systemClock } from "../../../host/clock.ts";
+import { systemRandom } from "../../../host/random.ts";
 import { NodeExchange } from "../../../http/node-exchange.ts";
 import type { StoredToken } from "../../../wire/catalogue.ts";
 import { Call } from "../call/call.ts";
@@ -61,7 +62,7 @@ describe("with many open calls", () => {
   });
 
   test("revoking an access token ends only its calls, without checking permissions again", async () => {
-    const { id, text, secretHash } = createAccessToken();
+    const { id, text, secretHash } = createAccessToken(systemRandom);
     const creator = { name: "cert:a", roles: [], isAdministrator: false };
     const stored: StoredToken = {
       id,

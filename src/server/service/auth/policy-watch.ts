@@ -3,17 +3,18 @@
  * changes of its log are committed, or what it has missed, until it hears from a leader. See `PolicyKnowledge`.
  * @module
  */
-import * as fs from "node:fs";
-import * as path from "node:path";
+
 import type { Logger } from "pino";
 import { noPolicy, type Policy, parsePolicy } from "../../../access/policy.ts";
 import { sleep } from "../../../base/sleep.ts";
 import type { Clock } from "../../../host/clock.ts";
+import type { Disk } from "../../../host/disk.ts";
 import type { LocalStreams } from "../../../stream/local-streams.ts";
 import type { StoredPolicy } from "../../../wire/catalogue.ts";
 import type { Permissions } from "./permissions.ts";
 
 export interface PolicyWatchOptions {
+  readonly disk: Disk;
   readonly dataFolder: string;
   /** Whether the node authenticates clients or peers. Its cluster may then have a policy that the node hasn't seen. */
   readonly isSecured: boolean;
@@ -26,14 +27,14 @@ type Streams = Pick<LocalStreams, "catalogue" | "onChange">;
 
 /** Pause between two attempts to catch up with a leader. */
 const retryMs = 100;
+/** An empty file. While it exists, a catalogue without a policy doesn't show that the cluster has none. */
+const markerName = "policy";
 
 export class PolicyWatch {
   /** Resolves when the node knows the cluster's policy, or that there is none. */
   readonly current: Promise<void>;
   #becameCurrent: () => void = () => {};
   readonly #options: PolicyWatchOptions;
-  /** An empty file. While it exists, a catalogue without a policy doesn't show that the cluster has none. */
-  readonly #marker: string;
   #isMarked: boolean;
   #marking: Promise<void> = Promise.resolve();
   #enforced: StoredPolicy | undefined;
@@ -42,10 +43,15 @@ export class PolicyWatch {
   #isConfirmed = false;
   #isStopped = false;
 
-  constructor(options: PolicyWatchOptions) {
+  static async open(options: PolicyWatchOptions): Promise<PolicyWatch> {
+    // A folder that can't be listed fails the start later, with a better error.
+    const names = await options.disk.list(options.dataFolder).catch(() => undefined);
+    return new PolicyWatch(options, names?.includes(markerName) === true);
+  }
+
+  private constructor(options: PolicyWatchOptions, isMarked: boolean) {
     this.#options = options;
-    this.#marker = path.join(options.dataFolder, "policy");
-    this.#isMarked = fs.existsSync(this.#marker);
+    this.#isMarked = isMarked;
     this.current = new Promise((resolve) => {
       this.#becameCurrent = resolve;
     });
@@ -125,9 +131,14 @@ export class PolicyWatch {
   #mark(isMarked: boolean): void {
     if (isMarked === this.#isMarked) return;
     this.#isMarked = isMarked;
-    const marker = this.#marker;
+    const { disk, dataFolder } = this.#options;
+    const marker = `${dataFolder}/${markerName}`;
+    const write = async () => {
+      await (await disk.open(marker, { create: true }))?.close();
+      await disk.syncFolder(dataFolder);
+    };
     this.#marking = this.#marking
-      .then(() => (isMarked ? fs.promises.writeFile(marker, "", { flush: true }) : fs.promises.rm(marker)))
+      .then(() => (isMarked ? write() : disk.remove(marker)))
       .catch((error) => this.#options.logger.warn({ err: error }, `Cannot ${isMarked ? "write" : "remove"} ${marker}`));
   }
 }

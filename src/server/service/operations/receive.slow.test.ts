@@ -11,6 +11,7 @@ import { type ConsumerGroupChange, ConsumerGroups } from "../../../consumer/grou
 import { Receivers } from "../../../consumer/receivers.ts";
 import { RequestShares } from "../../../consumer/request-shares.ts";
 import { systemClock } from "../../../host/clock.ts";
+import { systemRandom } from "../../../host/random.ts";
 import { defaultLimits } from "../../../model/limits.ts";
 import type { Stream } from "../../../stream/types.ts";
 import { LeaseRecordsRequestSchema } from "../../../wire/gen/tailrace/peer/v1/peer_pb.ts";
@@ -61,7 +62,7 @@ async function nodeWith(values: readonly string[], change: (here: Here) => void 
   change(here);
   const find = async (streamName: string) => (streamName === "a" ? here : streams.get(streamName));
   const groups = new ConsumerGroups(
-    new ConsumerLog({ limits: defaultLimits, isDeleted: () => false, clock: systemClock }),
+    new ConsumerLog({ random: systemRandom, limits: defaultLimits, isDeleted: () => false, clock: systemClock }),
     systemClock,
   );
   const log = await streams.cursors();
@@ -256,7 +257,12 @@ test("records that can't be read are neither delivered nor moved to the dead-let
 test("records are leased again at once if their worker leaves before it has them", async () => {
   const streams = await streamsOf(new MemoryFolder());
   const { id } = await streams.getForAppend("a");
-  const log = new ConsumerLog({ limits: defaultLimits, isDeleted: () => false, clock: systemClock });
+  const log = new ConsumerLog({
+    random: systemRandom,
+    limits: defaultLimits,
+    isDeleted: () => false,
+    clock: systemClock,
+  });
   const api = {
     state: () => ({ kind: "serving", streams }),
     drain: { isDraining: false },

@@ -158,7 +158,7 @@ export async function setSubscription(
 /** @throws {TailraceError} `cluster_refused`: this node has no push key. */
 export function changeContext(api: ApiContext, what: string): ChangeContext {
   const { keys } = accessOf(api, what);
-  return { keys, clusterId: api.push.clusterId, nowMicros: api.push.nextMicros(), freshSecret: newSecret() };
+  return { keys, clusterId: api.push.clusterId, nowMicros: api.push.nextMicros(), freshSecret: newSecret(api.random) };
 }
 
 /** The time from which to deliver. @throws {TailraceError} `invalid_field` */

@@ -56,7 +56,7 @@ export async function createToken(
     ...caller.subject,
     ...(caller.subject.scope && { scope: scopeForToken(caller.subject.scope, rights) }),
   });
-  const { id, text, secretHash } = createAccessToken();
+  const { id, text, secretHash } = createAccessToken(api.random);
   const createdMicros = api.clock.nowMicros();
   const endMicros = grantsEndMicros(caller, api.clock);
   const token: StoredToken = {

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { bytes, connect, json, RequestError, type StoredRecord, type Stream, text } from "../../src/client/index.ts";
-import { type Clock, systemClock } from "../../src/host/clock.ts";
+import { type EventLoop, systemClock } from "../../src/host/clock.ts";
 import { startTestNode, type TestNode } from "../protocols/support/test-node.ts";
 import { until } from "../support/until.ts";
 
@@ -161,7 +161,10 @@ test("reading starts at the given position", async () => {
 
 test("reading after an append doesn't wait for records that nobody appends", async (t) => {
   // A node waits for an offset for 10 s. This one would wait for an hour.
-  const apiClock: Clock = { ...systemClock, after: (ms, wake) => systemClock.after(ms > 5_000 ? 3_600_000 : ms, wake) };
+  const apiClock: EventLoop = {
+    ...systemClock,
+    after: (ms, wake) => systemClock.after(ms > 5_000 ? 3_600_000 : ms, wake),
+  };
   const patient = await startTestNode({ apiClock });
   t.after(() => patient.close());
   await using tailrace = connect(patient.url);

@@ -21,11 +21,12 @@ import type { Store } from "../archive/store.ts";
 import { present } from "../base/assert.ts";
 import { concurrently } from "../base/concurrently.ts";
 import { counted, hex } from "../base/units.ts";
+import { branchedMicros } from "../model/branch.ts";
 import { consumersName, metaName } from "../model/stream-name.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import { featuresUpTo, firstLevel } from "../wire/features.ts";
 import { BackupError } from "./backup-error.ts";
-import { readCatalogue } from "./catalogue.ts";
+import { lastChangeMicros, readCatalogue, readOn } from "./catalogue.ts";
 import type { CopyContext } from "./copy-context.ts";
 import { forEachLog } from "./for-each-log.ts";
 import { type Hold, hasArchived } from "./hold.ts";
@@ -63,7 +64,7 @@ export async function createBackup(
     }
     if (copied !== undefined) return copied;
   }
-  const why = `files that it needs were missing, damaged or being removed afterwards, ${passesMax} times in a row`;
+  const why = `files that it needs were missing, damaged or being removed afterwards, or streams were recovered, ${passesMax} times in a row`;
   const hint = "Check the destination's disk, and that nothing else deletes files there. Then run the command again";
   throw new BackupError(`Cannot complete a backup in ${store.name}: ${why}. ${hint}.`);
 }
@@ -83,7 +84,10 @@ async function publish({ store, replaced }: CopyContext, manifest: Manifest, hol
   return false;
 }
 
-/** Undefined if another pass is needed: the store's copy of the catalogue is damaged, or the hold came too late. */
+/**
+ * Undefined if another pass is needed: the store's copy of the catalogue is damaged, the hold came too late, or a stream
+ * has branched meanwhile.
+ */
 async function copyLogs(
   context: CopyContext,
   { name, selection }: Pick<Manifest, "name" | "selection">,
@@ -96,6 +100,7 @@ async function copyLogs(
     context.notify(`${what}. This backup copies those that it needs again. Remove the lifecycle rule that moves them.`);
   }
   const copier = new LogCopier(context, inventory);
+  const beginMicros = await lastChangeMicros(source);
   const consumers = isChosen(selection, consumersName)
     ? await copier.copy(await source.rangeOf(consumersName))
     : undefined;
@@ -133,7 +138,11 @@ async function copyLogs(
     policy: seen.facts.policy ?? null,
     ...(needs.length > 0 && { needs }),
   };
-  return { manifest, streamIds: new Set(seen.catalogue.keys()) };
+  const streamIds = new Set(seen.catalogue.keys());
+  // Consumers from before a loss would skip the records that came after it.
+  await readOn(source, meta, seen);
+  const hasBranched = streams.some(({ id }) => branchedMicros(seen.catalogue.get(id)?.branches ?? []) > beginMicros);
+  return hasBranched ? undefined : { manifest, streamIds };
 }
 
 /** @throws {NoLeaderError} Names all streams without a leader, so that one `--exclude` is enough. */

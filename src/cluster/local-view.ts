@@ -78,6 +78,8 @@ const reuseMaxMs = 60_000;
 const reusedMinStreams = 500;
 /** Streams that are visited without a pause. */
 const sliceStreams = 1_000;
+/** The nodes of a younger stream may still be creating its logs. */
+const newStreamMicros = 5e6;
 
 export class LocalView extends ClusterAdmin implements ClusterView {
   readonly tokens: ClusterTokens;
@@ -279,13 +281,20 @@ export class LocalView extends ClusterAdmin implements ClusterView {
 
   /** The lag that no other node can report, because none expects a fetch from this node. */
   #ownLag(stored: readonly StoredStream[], { role }: Member): ServerLag | undefined {
-    const { driver, sweep } = this.#options;
+    const { driver, sweep, clock } = this.#options;
     if (driver.hasDormancy) {
       const behind = stored.filter((stream) => sweep.lacks(stream));
       return behind[0] && { stream: behind[0].creation.name, reason: "catching_up", streams: behind.length };
     }
-    if (role !== "observer") return undefined;
-    return unstartedLag(stored.map(({ id, creation }) => ({ name: creation.name, group: driver.core.group(id) })));
+    // A voter that has lost its disk may have had a stream's only copy. No node reports that stream until its log is loaded.
+    const { node, folder } = driver.options;
+    const isMissing = ({ id, nodes, createdMicros }: StoredStream) =>
+      nodes.includes(node) &&
+      folder.log(id)?.corruption === undefined &&
+      !driver.core.group(id) &&
+      createdMicros < clock.nowMicros() - newStreamMicros;
+    const expected = role === "observer" ? stored : stored.filter(isMissing);
+    return unstartedLag(expected.map(({ id, creation }) => ({ name: creation.name, group: driver.core.group(id) })));
   }
 
   /** When a node entered its current state. Undefined if the recorded time belongs to an earlier state. */

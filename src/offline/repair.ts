@@ -33,7 +33,7 @@ import { groupOf } from "../replica/cluster-replicas.ts";
 import { becomeSoleVoter } from "../replica/sole-voter.ts";
 import { type CheckedFolder, checkFolder } from "./check/folder-check.ts";
 import { metaGroup } from "./check/streams-seen.ts";
-import { isOnlyVoter, VotersSeen } from "./check/voters.ts";
+import { VotersSeen } from "./check/voters.ts";
 import { flushLogs } from "./flush-logs.ts";
 import { catalogueCheckpoint } from "./new-catalogue.ts";
 import { formerDisks, Quarantine } from "./quarantine.ts";
@@ -250,11 +250,11 @@ async function keepVote(folder: RepairableFolder, plan: RepairPlan, group: numbe
   if (kept !== undefined) return await repeatSoleVoter(kept);
   const stream = plan.checked.names.catalogue.get(group);
   if (stream === undefined || plan.catalogue || !isOwn(folder, plan, metaGroup)) return;
-  // The node would create the log with the voters of the stream's creation.
-  const creation = groupOf(stream);
-  if (isOnlyVoter(creation.note, [folder.diskId])) return;
-  const { log, made } = folder.create(creation);
-  await Promise.all([made, becomeSoleVoter(log, { diskId: folder.diskId, generation: 0 })]);
+  // The node would create the log with the voters of the stream's creation, and in its first term. An observer's longer
+  // copy of that term would then stop the leader.
+  const { log, made } = folder.create(groupOf(stream));
+  const lostTerm = plan.checked.journal?.groups.get(group)?.state.vote.term;
+  await Promise.all([made, becomeSoleVoter(log, { diskId: folder.diskId, generation: 0 }, lostTerm)]);
 }
 
 /** Truncates or removes each changed log according to its plan. The dropped data must be in quarantine already. */
@@ -269,6 +269,7 @@ async function truncateLogs(folder: RepairableFolder, plan: RepairPlan, logs: re
       const stream = plan.checked.names.catalogue.get(group);
       await (isShared && stream ? folder.rebuild(groupOf(stream)) : folder.remove(group));
     } else if (lost !== undefined || log.excess.length === 0) {
+      // rule shortened-replica-is-new
       if (isShared) await folder.nextGeneration(group);
       await folder.truncateCorrupt(group, inSegments);
     }
@@ -290,6 +291,7 @@ export async function planFor(checked: CheckedFolder, request: RepairRequest, di
   if (id.id) {
     const plan = planRepair(checked, request, await formerDisks(disk, folder, id.id, systemHash));
     const names = await disk.list(folder);
+    // rule lost-journal-keeps-peers: otherwise the folder would become a cluster of its own
     if (assumesNoPeers(plan) && names?.includes(peersMarkerName)) throw repairedByOthers(checked);
     return names?.includes("policy") ? withPolicy(plan) : plan;
   }

@@ -269,11 +269,11 @@ export class Reconciler {
     return true;
   }
 
-  /** If a replica without a vote has batches that a recovery has given up, starts it again empty and returns true. */
-  #discardIfLost({ role, log, self }: Group, { id, soleVoter, creation }: StoredStream): boolean {
+  /** If a replica without a vote has batches that a recovery or a repair has given up, starts it again empty and returns true. */
+  #discardIfLost({ role, log, self }: Group, { id, soleVoter, branches, creation }: StoredStream): boolean {
     const { streams, logger } = this.#options;
     // rule observer-drops-lost-batches: otherwise it would stay stopped, and never copy the stream again
-    const isLost = soleVoter !== undefined && role.kind === "stopped" && role.why === diverged;
+    const isLost = (soleVoter ?? branches) !== undefined && role.kind === "stopped" && role.why === diverged;
     if (!isLost || log.voters.includes(self)) return false;
     this.#start(id, async () => {
       await streams.byId(id)?.log.discard();
@@ -332,7 +332,7 @@ export class Reconciler {
     const isReplacement = step.kind !== "transfer" && voters.some(isOther);
     switch (step.kind) {
       case "add":
-        // A sole voter knows that it has the whole log. Followers would wait for ever for the batch that explains its base.
+        // rule sole-voter-repeats-lost-trim: followers would wait for ever for the batch that explains its base
         if (voters.length === 1) await streams.byId(found.group)?.changes.repeatLostTrim();
         await found.change([...voters, step.replica]);
         break;

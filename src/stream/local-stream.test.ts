@@ -234,6 +234,14 @@ describe("LocalStream", () => {
     assert.deepEqual(await stream.describe(), described);
   });
 
+  test("an append to a log that is closed for a recovery is left to the next leader, and creates no second log", async () => {
+    const stream = await newStream();
+    assert.ok(stream instanceof LocalStream);
+    await stream.append(payloadOf("1"));
+    stream.log.logClosed();
+    await assert.rejects(stream.append(payloadOf("2")), { name: "NotLeaderError" });
+  });
+
   test("a stopping node rejects all requests", async () => {
     const streams = await streamsOf(new MemoryFolder());
     const { stream } = await streams.create("a", {});

@@ -18,7 +18,7 @@ import { isSystemName } from "../model/stream-name.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
 import { createdStateOf } from "../replica/checkpoints.ts";
 import type { Replica } from "../replica/replica.ts";
-import { OutcomeUnknownError } from "../replica/replica-errors.ts";
+import { NotLeaderError, OutcomeUnknownError } from "../replica/replica-errors.ts";
 import type { Replicas } from "../replica/replicas.ts";
 import { recoveryTermGap } from "../replica/sole-voter.ts";
 import { emptyState, type GroupMachine, type GroupState, type LogPosition, type Proposal } from "../replica/types.ts";
@@ -317,10 +317,13 @@ export class StreamLog implements GroupMachine, CountedLog {
   /**
    * Returns the replica. If the log doesn't exist, creates it in the same journal frame as the next append.
    * @throws {TailraceError} The stream was deleted. A log created after the deletion would never be removed.
+   * @throws {NotLeaderError} The log exists, but is closed for a rebuild or a recovery.
    */
   ensureReplica(): Replica {
     if (this.isDeleted) throw this.deletedError();
-    return this.#replica ?? this.#create();
+    if (this.#replica !== undefined) return this.#replica;
+    if (this.context.logs.isHere(this.stored.id)) throw new NotLeaderError(this.stored.id, null);
+    return this.#create();
   }
 
   /**

@@ -35,8 +35,8 @@ test("a stream that hasn't changed since the last backup costs one request", asy
   const first = await backUp(node, location);
   const before = await requests();
   assert.deepEqual((await backUp(node, location)).streams, first.streams);
-  // One is for `_meta`.
-  assert.equal((await requests()) - before, 4);
+  // Four are for `_meta`.
+  assert.equal((await requests()) - before, 7);
 });
 
 test("a restored node has the records, ids, settings, fences, producers, cursors and groups of the backup, and nothing later", async () => {

@@ -172,6 +172,15 @@ const cases: readonly Case[] = [
     ],
   },
   {
+    name: "a voter from the time of a standalone node has no id",
+    voters: [""],
+    cluster: { leader: "" },
+    expected: [
+      "problem: The cluster has no majority: 0 of 1 voters are up, and 1 is needed. Missing: the node that was standalone (not heard of) | " +
+        startOrRepair("the node that was standalone").replace(" (still intact: a)", ""),
+    ],
+  },
+  {
     name: "no leader, though all voters are up",
     cluster: { leader: "", leaderless: 1n, leaderlessStreams: [{ name: "_meta", voters: ["a", "b", "c"] }] },
     expected: [

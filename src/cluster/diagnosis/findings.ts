@@ -149,10 +149,11 @@ function unconfirmedLeader({ cluster, servers, answered, unreached }: Overview):
 
 function noMajority(overview: Overview, nowMs: number): Finding {
   const { voters } = overview.cluster;
-  const missing = missingVoters(overview);
+  // A catalogue may still name the voter as a standalone node did, which has no id there.
+  const missing = missingVoters(overview).map((id) => id || "the node that was standalone");
   const replaced = missing.filter((id) => isRunning(overview, id));
   const down = missing.filter((id) => !replaced.includes(id));
-  const intact = voters.filter((id) => !missing.includes(id));
+  const intact = voters.filter((id) => id !== "" && !missing.includes(id));
   const needed = Math.floor(voters.length / 2) + 1;
   const which = missing.map((id) => {
     if (replaced.includes(id)) return `${id} (runs on a new disk)`;
@@ -167,7 +168,7 @@ function noMajority(overview: Overview, nowMs: number): Finding {
       : `A new disk can't vote until a majority admits it, so waiting doesn't help. Start ${listed(missing)} with the earlier data, and nothing is lost`;
   const survivors = intact.length > 0 ? ` (still intact: ${listed(intact)})` : "";
   return problem(
-    `The cluster has no majority: ${intact.length} of ${voters.length} voters ${up}, and ${needed} are needed. Missing: ${which.join(", ")}`,
+    `The cluster has no majority: ${intact.length} of ${voters.length} voters ${up}, and ${needed} ${needed === 1 ? "is" : "are"} needed. Missing: ${which.join(", ")}`,
     `${start}. Only if a majority of the disks is permanently lost, stop all nodes, copy their folders, and run "tailrace repair DIR --alone" ` +
       `on the most complete one${survivors}. Records that this folder lacks are lost: see "A majority is lost" in docs/reference/cluster-recovery.md`,
   );

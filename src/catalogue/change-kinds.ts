@@ -468,6 +468,7 @@ export function branched(stream: StoredStream, branch: Branch): StoredStream {
   const branches = withBranch(stream.branches ?? noBranches, branch);
   // A draft has only copies of records, and would hold its name until the pause ends.
   const needsNoPause = stream.isDeleting || stream.fork?.isDraft || stream.creation.name === consumersName;
+  // rule branch-pauses-retention: the lost part may have lifted the retention
   return needsNoPause ? { ...stream, branches } : { ...stream, branches, isRetentionPaused: true };
 }
 

@@ -24,6 +24,7 @@ export function localCopies(
   for (const id of ids.sort((a, b) => a - b)) {
     if (copies.length === maxCount) break;
     const [log, state] = [folder.log(id), driver.group(id)?.state];
+    // rule report-unloaded-logs
     const copy = log && (state ? loadedCopy(state, log) : storedCopy(driver, log, catalogue?.stream(id)));
     if (!log || !copy || (isPlaceholder(copy) && !withPlaceholders)) continue;
     // A log that is new or was cut back may name only voters that are long gone, or a standalone node, which has no name.

@@ -150,7 +150,9 @@ function lossOf(stream: StoredStream, reported: readonly StreamCopy[], seen: Cop
   if (copies.some(({ isLed }) => isLed)) return { stream, best: newest, lost, missing: [], isPending: true };
   const { soleVoter } = stream;
   const chosen = copies.find(({ replica }) => replica === soleVoter?.replica);
-  if (soleVoter && soleVoter.replica !== "" && !isGone(soleVoter.replica)) {
+  // rule rebuilt-choice-is-void: a replica that was rebuilt can never resume
+  const isChosen = soleVoter && soleVoter.replica !== "" && !isGone(soleVoter.replica);
+  if (isChosen) {
     // An earlier recovery has chosen a copy. Only that copy knows whether it has resumed, and two copies must never
     // both resume.
     if (chosen === undefined) return { stream, best: undefined, lost, ...unseen(seen, [soleVoter.replica]) };

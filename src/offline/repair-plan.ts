@@ -353,14 +353,19 @@ export function isShortened({ checked, takesOver, hasPeers }: RepairPlan, plan: 
   return isChanged(plan) && (plan.lost !== undefined || plan.end === undefined);
 }
 
-function pauseLines(plan: RepairPlan): string[] {
-  const { checked, catalogue, logs, hasPeers, formerDisks } = plan;
+/** The logs that may lose records, and that no other voter can refill. */
+export function shortenedOnlyCopies(plan: RepairPlan): LogPlan[] {
+  const { checked, logs, formerDisks } = plan;
   const disks = [...(checked.id.id ? [checked.id.id.diskId] : []), ...formerDisks];
-  const shortened = logs.filter((one) => {
+  return logs.filter((one) => {
     const state = checked.journal?.groups.get(one.log.known.group)?.state;
     return isShortened(plan, one) && (state === undefined || isOwnLog(state, disks));
   });
-  if ((catalogue?.streams ?? shortened).length === 0) return [];
+}
+
+function pauseLines(plan: RepairPlan): string[] {
+  const { catalogue, hasPeers } = plan;
+  if ((catalogue?.streams ?? shortenedOnlyCopies(plan)).length === 0) return [];
   const resumption =
     "only copies: the cluster resumes each once this node and all observers run. An observer's longer copy is used, and consumers move back";
   const which = catalogue ? "all streams" : "the streams that may lose records";

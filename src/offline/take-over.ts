@@ -34,5 +34,6 @@ export async function repeatSoleVoter(log: GroupLog): Promise<void> {
   // Each segment begins with a checkpoint, which names the voters.
   await visitFrom(log, log.segmentSizes().at(-1)?.firstIndex ?? log.base.index, seen);
   const kept = { note: seen.noteOf(log.group), generation: voter.generation };
+  // rule kept-voter-has-same-generation: a stream that moved away and back names this disk with an earlier one
   if (!isOwnLog(kept, [voter.diskId])) await becomeSoleVoter(log, voter);
 }

@@ -25,6 +25,7 @@ export interface Simulation<Script, Profile extends string = string> {
 
 /** The simulators, by what they simulate. */
 export const simulationNames = [
+  "node",
   "log",
   "cluster",
   "catalogue",

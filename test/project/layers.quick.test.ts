@@ -420,7 +420,12 @@ const layers: readonly Layer[] = [
     imports: ["offline", "offline/check", "cli", "cli/settings", "log", "host", "wire", "model", "base"],
     packages: ["commander", "node:*"],
   },
-  { part: "sim", imports: "all", packages: ["@bufbuild/protobuf", "commander", "pino", "node:*"], touchesWorld: true },
+  {
+    part: "sim",
+    imports: "all",
+    packages: ["@bufbuild/protobuf", "@connectrpc/connect", "commander", "pino", "node:*"],
+    touchesWorld: true,
+  },
   { part: "sim/history", imports: ["base"] },
   { part: "node", imports: "all", packages: ["@bufbuild/protobuf", "hono", "pino", "prom-client", "node:*"] },
   { part: "node.ts", imports: ["node"] },

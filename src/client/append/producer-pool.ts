@@ -27,7 +27,7 @@ const idleMaxMs = 60_000;
 const takenOverEpochMax = 2 ** 31;
 
 /** By the stream's name, most recently used last. */
-const idle = new RecentValues<PooledProducer[]>(streamsMax);
+let idle = new RecentValues<PooledProducer[]>(streamsMax);
 
 /** Returns a producer that only the caller uses. @param last The producer that the caller has released last. */
 export function takeProducer(stream: string, last: PooledProducer | undefined): PooledProducer {
@@ -53,4 +53,9 @@ export function releaseProducer(stream: string, producer: PooledProducer): void 
   producer.idleSinceMs = Date.now();
   if (producers.push(producer) > idleMax) producers.shift();
   idle.set(stream, producers);
+}
+
+/** For programs that must behave the same however often they run in one process. */
+export function forgetProducers(): void {
+  idle = new RecentValues(streamsMax);
 }

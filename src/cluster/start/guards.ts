@@ -17,6 +17,7 @@ const catalogueCheckMs = 20;
 /** Undefined unless the node has restarted as the only voter of its cluster. */
 export function catalogueGuardOf(joined: Joined, driver: RaftDriver): CatalogueGuard | undefined {
   const { options, node, clusterId, membership, transports, soleRange } = joined;
+  // rule sole-voter-asks-peers: its folder may be a snapshot from before the cluster grew
   if (soleRange === undefined) return undefined;
   const net = new MemberNetwork(transports);
   const guard = new CatalogueGuard({

@@ -7,6 +7,8 @@ import type { Simulation, SimulationName } from "../simulation.ts";
 /** Loads one simulator, without loading the others. */
 export async function loadSimulation(name: SimulationName): Promise<Simulation<unknown>> {
   switch (name) {
+    case "node":
+      return (await import("../node/simulation.ts")).nodeSimulation;
     case "log":
       return (await import("../log-simulation.ts")).logSimulation;
     case "cluster":

@@ -1,5 +1,5 @@
 /**
- * `npm run sim -- [log|cluster|catalogue|gossip]`: simulates one part of tailrace, `cluster` by default. `--help` lists the
+ * `npm run sim -- [node|log|cluster|…]`: simulates one part of tailrace, `cluster` by default. `--help` lists the
  * options.
  * @module
  */
@@ -27,7 +27,7 @@ const program = new Command("npm run sim --")
   .addArgument(new Argument("[simulator]", "the part to simulate").choices(simulationNames).default("cluster"))
   .option("--seeds <count>", "number of runs", wholeNumberFrom(1), 100)
   .option("--from <seed>", "first seed", wholeNumberFrom(0), 1)
-  .option("--nodes <count>", "nodes of each cluster; by default, the seed determines it", wholeNumberFrom(2))
+  .option("--nodes <count>", "nodes of each cluster; by default, the seed determines it", wholeNumberFrom(1))
   .option("--profile <name>", "make some faults more frequent")
   .option("--hours <hours>", "run for this time instead of a number of seeds", hoursIn)
   .option("--keep <file>", "with --hours: append the seeds that fail to this file", "sim-failures.txt")
@@ -44,6 +44,7 @@ async function simulate(name: SimulationName, flags: Flags): Promise<boolean> {
   const simulation = await loadSimulation(name);
   const { from, nodes, hours, trace } = flags;
   if (nodes !== undefined && !simulation.hasNodes) program.error(`error: the ${name} simulator has no option --nodes`);
+  if (nodes === 1 && name !== "node") program.error(`error: the ${name} simulator needs at least 2 nodes`);
   const profile = parsed(flags.profile, (text) => profileNamed(simulation, text));
   const script = parsed(flags.run, (text) => simulation.readScript(text));
   if (script !== undefined || trace) {

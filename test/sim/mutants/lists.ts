@@ -5,6 +5,7 @@ import { dormancy } from "./dormancy.ts";
 import { gossip } from "./gossip.ts";
 import { lifecycle } from "./lifecycle.ts";
 import { log } from "./log.ts";
+import { node } from "./node.ts";
 import { routing } from "./routing.ts";
 import type { Mutants } from "./runner.ts";
 import { snapshots } from "./snapshots.ts";
@@ -20,4 +21,5 @@ export const lists: Readonly<Record<string, Mutants>> = {
   snapshots,
   routing,
   gossip,
+  node,
 };

@@ -1,0 +1,230 @@
+/**
+ * The operator's commands. Each one enters the losses that it announces in the ledger, and no others.
+ * @module
+ */
+import { ConnectError } from "@connectrpc/connect";
+import { isBackupFailure } from "../../backup/backup-error.ts";
+import { chooseBackup } from "../../backup/choice.ts";
+import { restoreFolder } from "../../backup/restore-folder.ts";
+import { isRefused } from "../../base/http2-errors.ts";
+import { type NodeClient, toRequestError } from "../../client/index.ts";
+import { assemble, namesMax, type Overview, type StatusResponse } from "../../cluster/diagnosis/overview.ts";
+import { isExchangeOpen } from "../../log/recovery/new-journal.ts";
+import { DiskError, NoSpaceError } from "../../model/disk-errors.ts";
+import type { NodeHost } from "../../node/host.ts";
+import { changingFolder } from "../../offline/check/open-folder.ts";
+import { repairOn } from "../../offline/repair.ts";
+import { isNeeded, type RepairPlan, type RepairRequest, shortenedOnlyCopies } from "../../offline/repair-plan.ts";
+import { type RecoveredStream, ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
+import type { SimRandom } from "../random.ts";
+import { readOnlyDisk } from "../read-only-disk.ts";
+import type { Scene } from "./app.ts";
+import { type Copy, copiesOn, repairPlanOf } from "./folders.ts";
+import { dataFolder, type Machine } from "./machine.ts";
+
+const statusMaxMs = 4_000;
+const commandMaxMs = 60_000;
+
+export class Commands {
+  readonly #scene: Scene;
+  readonly #random: SimRandom;
+  /** The node that has answered last. */
+  #url = "";
+
+  constructor(scene: Scene) {
+    this.#scene = scene;
+    this.#random = scene.world.randomFor("commands");
+  }
+
+  /** `tailrace cluster status`. Undefined if no node answers. */
+  async status(): Promise<Overview | undefined> {
+    const { cluster } = this.#scene;
+    const ask = (url: string): Promise<StatusResponse> =>
+      cluster.through(url, ({ services }) => services.cluster.getServers({ namesMax }, { timeoutMs: statusMaxMs }));
+    for (const { url } of this.#random.shuffled(cluster.running)) {
+      const first = await ask(url).catch(() => undefined);
+      if (first === undefined) continue;
+      this.#url = url;
+      const others = first.servers.filter(
+        ({ isSelf, apiUrl, state }) => !isSelf && apiUrl && state !== ServerState.LEFT,
+      );
+      const outcomes = await Promise.all(
+        others.map(({ id, apiUrl: url }) =>
+          ask(url).catch((thrown) => {
+            const error = toRequestError(thrown);
+            return { id, url, why: error.message, isRefused: isRefused(error), hint: error.todo || undefined };
+          }),
+        ),
+      );
+      const responses = outcomes.flatMap((outcome) => ("servers" in outcome ? [outcome] : []));
+      const unreached = outcomes.flatMap((outcome) => ("servers" in outcome ? [] : [outcome]));
+      return assemble([first, ...responses], unreached);
+    }
+    return undefined;
+  }
+
+  /** Runs a command that makes one call. Undefined if it fails. */
+  async call<T>(line: string, work: (client: NodeClient, options: { timeoutMs: number }, url: string) => Promise<T>) {
+    const { cluster, world } = this.#scene;
+    const { url = this.#url } = cluster.running.some((one) => one.url === this.#url) ? {} : (cluster.running[0] ?? {});
+    try {
+      const result = await cluster.through(url, ({ services }) => work(services, { timeoutMs: commandMaxMs }, url));
+      world.tell(`$ ${line}`);
+      return result;
+    } catch (error) {
+      if (!(error instanceof ConnectError)) throw error;
+      return void world.tell(`$ ${line}: ${error.rawMessage}`);
+    }
+  }
+
+  /** `tailrace cluster recover`, which changes nothing. */
+  async preview(lostNodeIds: string[]): Promise<readonly RecoveredStream[] | undefined> {
+    const line = ["cluster recover", ...lostNodeIds].join(" ");
+    const response = await this.call(line, ({ cluster }, options) => cluster.recoverStreams({ lostNodeIds }, options));
+    this.#print(response?.streams);
+    return response?.streams;
+  }
+
+  /** The same with `--accept-loss`. Fails the run if a reachable copy has records that the chosen one lacks. */
+  async recover(lostNodeIds: string[], previewed: readonly RecoveredStream[]): Promise<void> {
+    const { cluster, ledger, world } = this.#scene;
+    const { begun, ended } = cluster.faults;
+    const running = cluster.running.filter(({ server }) => server !== undefined);
+    const better = (await Promise.all(running.map((machine) => this.#promisedOn(machine)))).flat();
+    const announce = (streams: readonly RecoveredStream[]) => {
+      for (const { stream, endOffset, corrupt, missingNodeIds } of streams) {
+        if (!corrupt && missingNodeIds.length === 0) ledger.announce(stream, Number(endOffset));
+      }
+    };
+    announce(previewed);
+    const request = { lostNodeIds, acceptLoss: true };
+    const line = ["cluster recover", ...lostNodeIds, "--accept-loss"].join(" ");
+    const response = await this.call(line, (client, options) => client.cluster.recoverStreams(request, options));
+    const { streams = [] } = response ?? {};
+    this.#print(streams);
+    announce(previewed);
+    announce(streams);
+    if (streams.some(({ recovered }) => recovered)) world.count("a stream was recovered");
+    if (ended !== begun || cluster.faults.begun !== begun) return;
+    for (const { stream, endOffset, recovered } of streams) {
+      const kept = better.find((one) => one.stream === stream && one.offset >= endOffset && one.isRunning());
+      if (!recovered || kept === undefined) continue;
+      throw new Error(`a recovery ignores a better copy\n  ${kept.machine} has offset ${kept.offset} of "${stream}"`);
+    }
+  }
+
+  /** `tailrace repair --accept-loss` on a stopped node. Returns false if it has nothing to do, or rejects the folder. */
+  async repair(machine: Machine, request: RepairRequest = {}): Promise<boolean> {
+    const { cluster, world } = this.#scene;
+    const line = `$ repair --accept-loss${request.alone ? " --alone" : ""} on ${machine.name}`;
+    const plan = await repairPlanOf(machine, request);
+    if (plan === undefined || !isNeeded(plan)) {
+      world.tell(`${line}: ${plan ? "nothing to repair" : "only the other nodes can repair it"}`);
+      return false;
+    }
+    if (plan.catalogue && !request.alone && cluster.voters > 1 && cluster.running.some(({ server }) => server?.node)) {
+      throw new Error(`a repair splits a node from its cluster\n  ${machine.name}`);
+    }
+    const print = async (lines: readonly string[]) => {
+      for (const one of lines) world.trace?.(`    ${one}`);
+    };
+    await this.#repeatIfKilled(machine, line, {
+      prepare: async () => {
+        if (await isExchangeOpen(readOnlyDisk(machine.disk), dataFolder)) return;
+        const current = await repairPlanOf(machine, request);
+        if (current) this.#announce(current, await copiesOn(machine));
+      },
+      run: (host) =>
+        changingFolder(host, dataFolder, (locked) =>
+          repairOn(locked, dataFolder, { ...request, acceptLoss: true }, print),
+        ),
+    });
+    world.count(request.alone ? "a folder continued alone" : "a folder was repaired");
+    return true;
+  }
+
+  /** `tailrace restore` of the newest backup. */
+  async restore(machine: Machine): Promise<void> {
+    const { cluster, ledger, world } = this.#scene;
+    const notify = (message: string) => world.trace?.(`    ${message}`);
+    const backup = [...ledger.backups.keys()].at(-1) ?? "";
+    const beginMs = ledger.backups.get(backup) ?? 0;
+    await this.#repeatIfKilled(machine, `$ restore on ${machine.name}`, {
+      prepare: async () =>
+        ledger.announceAll((_, { firstSeenAtMs }) => (firstSeenAtMs < beginMs ? Number.POSITIVE_INFINITY : 0)),
+      run: async (host) => {
+        // The killed run was complete.
+        if (machine.hasData) return;
+        const store = cluster.archive.clientOf(host.clock);
+        const manifest = await chooseBackup(store, { backup }, notify);
+        const source = { store, manifest, acceptLoss: false, retention: true, lifetimes: true, notify };
+        const tally = { bytes: 0, add() {} };
+        const { nodeId } = machine;
+        await restoreFolder(
+          host,
+          dataFolder,
+          { ...source, part: "largest" },
+          { nodeId, withProgress: (work) => work(tally) },
+        );
+      },
+    });
+    world.count("a backup was restored");
+  }
+
+  async #repeatIfKilled(
+    machine: Machine,
+    line: string,
+    { prepare, run }: { prepare(): Promise<void>; run(host: NodeHost): Promise<void> },
+  ): Promise<void> {
+    const { world } = this.#scene;
+    for (let tries = 1; ; tries++, await world.sleep(500)) {
+      await prepare();
+      const killAfterMs = this.#random.chance(0.4) ? this.#random.skewed(5, 200) : undefined;
+      const outcome = await machine.command(run, killAfterMs).catch((error: unknown) => {
+        const isPassing = error instanceof DiskError || error instanceof NoSpaceError || isBackupFailure(error);
+        if (!isPassing || tries === 100) throw new Error(`a command fails\n  ${line}: ${(error as Error).stack}`);
+        return error.message;
+      });
+      world.tell(outcome === undefined ? line : `${line}: ${outcome}`);
+      if (outcome === undefined) return;
+      if (outcome === "killed" && this.#random.chance(0.3)) machine.cutPower();
+    }
+  }
+
+  #announce(plan: RepairPlan, copies: ReadonlyMap<string, Copy>): void {
+    const { ledger } = this.#scene;
+    const { names } = plan.checked;
+    if (plan.catalogue === undefined) {
+      for (const { log, end } of shortenedOnlyCopies(plan))
+        ledger.announce(names.of(log.known.group) ?? "", end?.offset ?? 0);
+      return;
+    }
+    // What only other nodes had is lost too, even if this folder has other records at those offsets.
+    const kept = new Set(plan.logs.flatMap(({ log, end }) => (end ? log.known.group : [])));
+    ledger.announceAll((stream, { value }) => {
+      const copy = copies.get(stream);
+      if (copy === undefined || !kept.has(copy.id)) return 0;
+      return copy.values.has(value) ? copy.end : copy.base;
+    });
+  }
+
+  /** The promised records in a machine's intact copies. */
+  async #promisedOn(machine: Machine) {
+    const { server } = machine;
+    const copies = await copiesOn(machine);
+    return [...this.#scene.ledger.streams.values()].flatMap((tracked) => {
+      const copy = copies.get(tracked.name);
+      const held = [...tracked.promised()].filter(({ entry }) => copy?.isIntact && copy.values.has(entry.value));
+      const isRunning = () => machine.server === server;
+      return held.map(({ offset }) => ({ machine: machine.name, stream: tracked.name, offset, isRunning }));
+    });
+  }
+
+  #print(streams: readonly RecoveredStream[] = []): void {
+    for (const { stream, nodeId, endOffset, missingNodeIds, corrupt, recovered } of streams) {
+      const state = [corrupt && "corrupt", recovered && "recovered", ...missingNodeIds.map((id) => `waits for ${id}`)];
+      const copy = nodeId === "" ? "no copy" : `up to offset ${endOffset} on ${nodeId}`;
+      this.#scene.world.trace?.(`    ${[`${stream}: ${copy}`, ...state.filter(Boolean)].join(", ")}`);
+    }
+  }
+}

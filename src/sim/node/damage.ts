@@ -1,0 +1,47 @@
+/**
+ * Damages the files of a data folder.
+ * @module
+ */
+import type { FileNode } from "../file-node.ts";
+import type { SimRandom } from "../random.ts";
+import { dataFolder, type Machine } from "./machine.ts";
+
+export interface SeenFile {
+  readonly path: string;
+  readonly node: FileNode;
+  readonly content: Uint8Array;
+}
+
+/** The files of the journal, or the segments of a stream, as they are now. */
+export function filesOf({ disk }: Machine, what: "journal" | number): SeenFile[] {
+  const folder = `${dataFolder}/${what === "journal" ? what : `groups/${what}`}/`;
+  const files = disk.files().filter(({ path }) => path.startsWith(folder) && !path.endsWith(".index"));
+  return files.map(({ path, node }) => ({ path, node, content: node.contentOnDisk() }));
+}
+
+/**
+ * Damages one of the files, in bytes that were already there when it was seen: corruption of the last writes before a
+ * crash looks like the crash itself. Returns what it did.
+ */
+export function damage(machine: Machine, files: readonly SeenFile[], random: SimRandom): string | undefined {
+  const { disk, server } = machine;
+  for (const { path, node, content } of random.shuffled(files)) {
+    const usedBytes = content.findLastIndex((byte) => byte !== 0) + 1;
+    if (usedBytes === 0 || disk.find(path) !== node) continue;
+    // A running node would keep its open files.
+    if (server === undefined && random.chance(0.15)) {
+      for (const file of files) {
+        if (disk.find(file.path) === undefined) continue;
+        const { folder, name } = disk.above(file.path);
+        folder.lose(name);
+      }
+      return `the files in ${path.slice(0, path.lastIndexOf("/"))} vanish`;
+    }
+    const at = random.between(0, usedBytes - 1);
+    const [now, around] = [node.contentOnDisk(), [Math.max(at - 16, 0), at + 16] as const];
+    if (Buffer.compare(now.subarray(...around), content.subarray(...around)) !== 0) continue;
+    node.corrupt(at, Uint8Array.of((now[at] ?? 0) ^ (1 << random.between(0, 7))));
+    return `a bit flips in ${path} at ${at}`;
+  }
+  return undefined;
+}

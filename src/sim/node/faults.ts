@@ -1,0 +1,144 @@
+/**
+ * Faults that pass by themselves, and damage no stored data. Each resolves when it has ended.
+ * @module
+ */
+import type { SimRandom } from "../random.ts";
+import { noStoreFaults } from "../store.ts";
+import { appAddress, type Cluster } from "./cluster.ts";
+import type { Machine } from "./machine.ts";
+import type { LinkFault } from "./network.ts";
+
+interface Target {
+  readonly cluster: Cluster;
+  readonly random: SimRandom;
+  readonly victim: Machine;
+  /** The victim, and some or all of the others. */
+  readonly group: readonly Machine[];
+  /** Tells the story, waits for the fault's duration, then calls `end`. */
+  lasts(what: string, end: () => void): Promise<void>;
+}
+
+export const faults = {
+  kill: (target) => outage(target, "is killed", (machine) => machine.kill()),
+  killInTurn: (target) => outage(target, "is killed at its next write", (machine) => machine.killAtWrite()),
+  powerCut: (target) => outage(target, "loses power", (machine) => machine.cutPower()),
+  stop: (target) => outage(target, "is stopped", (machine) => void machine.stop()),
+
+  async pause({ victim, lasts }) {
+    const process = victim.server?.process;
+    process?.pause();
+    await lasts(`${victim.name} is frozen`, () => process?.resume());
+  },
+
+  async clock({ cluster, victim, random, lasts }) {
+    // Only a minority of wrong clocks is harmless.
+    if (cluster.voters < 3 || cluster.machines.some(({ skewMs }) => skewMs !== 0)) return;
+    victim.skewMs = random.pick([-1, 1]) * random.skewed(2_000, 3_600_000);
+    await lasts(`the clock of ${victim.name} is off by ${victim.skewMs} ms`, () => {
+      victim.skewMs = 0;
+    });
+  },
+
+  async isolate({ cluster, victim: { name, address }, lasts }) {
+    const heal = cluster.network.add({ affects: (from, to) => (from === address) !== (to === address) });
+    cluster.clientsCutUntilMs = Number.POSITIVE_INFINITY;
+    await lasts(`${name} is cut off from all nodes and clients`, () => {
+      heal();
+      cluster.clientsCutUntilMs = cluster.world.nowMs + 2_000;
+    });
+  },
+
+  partition: ({ cluster, group, lasts }) =>
+    lasts(`${namesOf(group)} can't reach the other nodes`, cluster.network.add({ affects: between(group) })),
+
+  async cutLink({ cluster, victim, random, lasts }) {
+    const [other] = random.shuffled(cluster.running.filter((machine) => machine !== victim));
+    if (other === undefined) return;
+    const isMutual = random.chance(0.5);
+    const oneWay = (from: string, to: string) => from === victim.address && to === other.address;
+    const heal = cluster.network.add({ affects: (from, to) => oneWay(from, to) || (isMutual && oneWay(to, from)) });
+    await lasts(`the link from ${victim.name} to ${other.name} is cut${isMutual ? " both ways" : ""}`, heal);
+  },
+
+  async slowLinks({ cluster, victim, random, lasts }) {
+    const slow = { delayMs: random.skewed(50, 700), bytesPerMs: random.skewed(50, 2_000) };
+    const heal = cluster.network.add({ affects: between([victim]), slow });
+    await lasts(`the links of ${victim.name} take ${slow.delayMs} ms, at ${slow.bytesPerMs} KB/s`, heal);
+  },
+
+  async reset({ cluster, victim, random }) {
+    cluster.world.tell(`connections of ${victim.name} are reset`);
+    cluster.network.reset(victim.address, random);
+  },
+
+  async fullDisk({ victim: { name, disk }, random, lasts }) {
+    disk.foreignBytes += Math.max(disk.space.freeBytes - random.pick([0, 1 << 20]), 0);
+    await lasts(`the disk of ${name} is full`, () => {
+      disk.foreignBytes = 0;
+    });
+  },
+
+  async slowDisk({ victim: { name, disk }, random, lasts }) {
+    disk.slowness = random.skewed(20, 500);
+    await lasts(`the disk of ${name} is ${disk.slowness} times slower`, () => {
+      disk.slowness = 1;
+    });
+  },
+
+  async failedSync({ victim: { name, disk }, lasts }) {
+    const { faults: usual } = disk;
+    disk.faults = { ...usual, syncFails: 0.1 };
+    await lasts(`syncs on ${name} fail`, () => {
+      disk.faults = { ...usual, syncFails: 0 };
+    });
+  },
+
+  async storeErrors({ cluster: { archive }, lasts }) {
+    archive.faults = { ...noStoreFaults, fails: 0.3, lands: 0.2, delayMaxMs: 2_000 };
+    await lasts("the bucket fails and delays", () => {
+      archive.faults = noStoreFaults;
+    });
+  },
+} satisfies Record<string, (target: Target) => Promise<void>>;
+
+export type FaultKind = keyof typeof faults;
+
+export async function injectFault(cluster: Cluster, kind: FaultKind, random: SimRandom): Promise<void> {
+  const { world } = cluster;
+  const machines = random.shuffled(cluster.running);
+  const [victim] = machines;
+  if (victim === undefined || cluster.forbidsFaults) return;
+  const group = machines.slice(0, random.pick([1, 1, 1, 2, machines.length]));
+  const durationMs = random.chance(0.1) ? random.between(15_000, 35_000) : random.skewed(200, 12_000);
+  const lasts = async (what: string, end: () => void) => {
+    world.tell(`${what} for ${(durationMs / 1000).toFixed(1)} s`);
+    await world.sleep(durationMs);
+    end();
+  };
+  world.count(`fault: ${kind}`);
+  cluster.faults.begun++;
+  await faults[kind]({ cluster, random, victim, group, lasts });
+  cluster.faults.ended++;
+  cluster.faults.lastEndMs = world.nowMs;
+}
+
+/** The machines come back one by one. */
+async function outage({ cluster, group, random, lasts }: Target, what: string, end: (machine: Machine) => void) {
+  const returns = group.map((machine) => machine.beginOutage());
+  for (const machine of group) end(machine);
+  await lasts(`${group.length > 1 ? "each of " : ""}${namesOf(group)} ${what}, and is down`, () => {});
+  for (const comeBack of random.shuffled(returns)) {
+    comeBack();
+    await cluster.world.sleep(random.skewed(1, 2_000));
+  }
+}
+
+/** The links between the group and the other nodes. */
+function between(group: readonly Machine[]): LinkFault["affects"] {
+  const inside = new Set(group.map(({ address }) => address));
+  return (from, to) => from !== appAddress && to !== appAddress && inside.has(from) !== inside.has(to);
+}
+
+export function namesOf(machines: readonly Machine[]): string {
+  return machines.map(({ name }) => name).join(", ");
+}

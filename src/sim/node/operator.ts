@@ -1,0 +1,251 @@
+/**
+ * An operator who reads the status, and does what it and the manual say, until it reports nothing.
+ * The operator knows which disks are damaged or gone, and gives up no others. So a cluster that needs a recovery for no
+ * reason fails the run.
+ * @module
+ */
+import { createClient } from "@connectrpc/connect";
+import { type Finding, findingsOf } from "../../cluster/diagnosis/findings.ts";
+import type { Overview } from "../../cluster/diagnosis/overview.ts";
+import { ArchiveService } from "../../wire/gen/tailrace/v1/archive_pb.ts";
+import type { RecoveredStream } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
+import type { SimRandom } from "../random.ts";
+import type { App, Scene } from "./app.ts";
+import { Commands } from "./commands.ts";
+import { copiesOn } from "./folders.ts";
+import type { Machine } from "./machine.ts";
+
+/** How long the status may report something, after the last fault has ended. */
+const cureMaxMs = 150_000;
+/** The manual says to check again before any step that may lose data. */
+const patienceMs = 6_000;
+/** These describe the cluster's size, which is the operator's choice. */
+const accepted = /^There are (two|\d+) voters/;
+
+export class Operator {
+  readonly commands: Commands;
+  /** The nodes that have lost a disk. */
+  readonly lost = new Set<string>();
+  /** The nodes whose disks were lost or corrupted since the cluster was last whole. */
+  readonly damaged = new Set<Machine>();
+  /** The hosts that are gone for good, but may still be voters. */
+  readonly gone = new Set<Machine>();
+  /** More damage, which happens while the next recovery runs. */
+  duringRecovery: ((streams: readonly RecoveredStream[]) => Promise<void>) | undefined;
+  readonly #scene: Scene;
+  readonly #app: App;
+  readonly #random: SimRandom;
+  #voters: readonly string[] = [];
+
+  constructor(scene: Scene, app: App) {
+    this.#scene = scene;
+    this.#app = app;
+    this.#random = scene.world.randomFor("operator");
+    this.commands = new Commands(scene);
+  }
+
+  /** Resolves with the first clean status. */
+  async cure(): Promise<Overview> {
+    const { cluster, world } = this.#scene;
+    const beginMs = world.nowMs;
+    let [actedMs, shown] = [beginMs, ""];
+    for (; ; await world.sleep(this.#random.between(500, 3_500))) {
+      const overview = await this.commands.status();
+      const findings = this.#findingsOf(overview);
+      const { begun, ended, lastEndMs } = cluster.faults;
+      const quietMs = begun === ended ? world.nowMs - Math.max(lastEndMs, beginMs) : 0;
+      if (overview && findings.length === 0 && begun === ended) {
+        this.damaged.clear();
+        return overview;
+      }
+      const text = findings.map(({ what, todo }) => `\n  ${what}. ${todo}`).join("");
+      if (text !== shown) world.trace?.(`status:${text}`);
+      shown = text;
+      if (quietMs > cureMaxMs) throw new Error(`the status stays unclean: ${kindOf(findings)}${text}`);
+      const waitedMs = world.nowMs - actedMs;
+      if (await this.#act(overview, findings, waitedMs, Math.min(quietMs, waitedMs))) actedMs = world.nowMs;
+    }
+  }
+
+  /** Moves the folder of a stopped node away. */
+  wipe(machine: Machine): void {
+    this.#scene.world.tell(`the folder of ${machine.name} is emptied`);
+    machine.insertDisk();
+    this.lost.add(machine.nodeId);
+    this.damaged.add(machine);
+  }
+
+  /** "Too few replicas are intact", and "Some streams lost their majority". Returns whether it did anything. */
+  async recover(named: readonly string[]): Promise<boolean> {
+    const { cluster } = this.#scene;
+    let names = [...named];
+    let streams = await this.commands.preview(names);
+    const missing = [...new Set(streams?.flatMap(({ missingNodeIds }) => missingNodeIds))];
+    if (missing.length > 0) {
+      if (!missing.every((id) => this.lost.has(id))) return false;
+      names = [...new Set([...names, ...missing])];
+      streams = await this.commands.preview(names);
+    }
+    if (streams === undefined || (streams.length === 0 && names.length === 0)) return false;
+    const corrupt = streams.find((stream) => stream.corrupt);
+    if (corrupt) await this.#repair(cluster.machineOf(corrupt.nodeId));
+    else {
+      this.#scene.provoke();
+      await Promise.all([this.commands.recover(names, streams), this.duringRecovery?.(streams)]);
+    }
+    return true;
+  }
+
+  /** "A majority is lost", or a restore if no folder is left. */
+  async continueAlone(): Promise<void> {
+    const { cluster, world } = this.#scene;
+    await Promise.all(cluster.running.map((machine) => machine.switchOff()));
+    for (const { nodeId } of cluster.members) this.lost.add(nodeId);
+    for (const machine of this.gone) cluster.members.delete(machine);
+    this.gone.clear();
+    const members = [...cluster.members];
+    const sizes = await Promise.all(members.map(sizeOf));
+    const best = members[sizes.indexOf(Math.max(...sizes))];
+    if (best === undefined) throw new Error("the operator has no machine left");
+    if (best.hasData) await this.commands.repair(best, { alone: true });
+    else {
+      best.insertDisk();
+      await this.commands.restore(best);
+    }
+    const others = members.filter((machine) => machine !== best);
+    for (const machine of others) machine.insertDisk();
+    this.damaged.clear();
+    this.#voters = [best.nodeId];
+    cluster.voters = 1;
+    best.role = "voter";
+    this.#scene.provoke();
+    for (const machine of this.#random.shuffled(members)) {
+      machine.switchOn();
+      await world.sleep(this.#random.skewed(1, 3_000));
+    }
+  }
+
+  #findingsOf(overview: Overview | undefined): readonly Finding[] {
+    const { cluster, world } = this.#scene;
+    const problem = (what: string): Finding => ({ severity: "problem", what, todo: "See the node's log" });
+    if (overview === undefined) return [problem("No node answers")];
+    // A node that was standalone has no name there at first.
+    if (overview.cluster.voters.length > 0) this.#voters = overview.cluster.voters.map((id) => id || "a");
+    cluster.voters = this.#voters.length;
+    const found = findingsOf(overview, world.app.nowMicros() / 1000);
+    // The supervisor shows these.
+    const silent = cluster.running.filter(({ nodeId, server }) => !overview.answered.has(nodeId) || !server?.node);
+    return [
+      ...found.filter(({ what, todo }) => !accepted.test(what) || todo.includes("cluster add")),
+      ...silent.map(({ name, rejection }) =>
+        problem(`The node on ${name} doesn't serve${rejection ? `: ${rejection.message}` : ""}`),
+      ),
+    ];
+  }
+
+  /** Takes one step. Returns false to go on waiting. */
+  async #act(overview: Overview | undefined, findings: readonly Finding[], waitedMs: number, quietMs: number) {
+    const { cluster, ledger } = this.#scene;
+    const { commands } = this;
+    const advice = (pattern: RegExp) =>
+      findings.map(({ what, todo }) => pattern.exec(`${what}. ${todo}`)).find(Boolean);
+    const hasLeader = overview !== undefined && !advice(/^The cluster (has no (majority|leader)|may have no leader)/);
+    const damagedVoters = [...this.damaged].filter(({ nodeId }) => this.#voters.includes(nodeId));
+    const isMajorityDamaged = 2 * damagedVoters.length >= this.#voters.length && this.damaged.size > 0;
+
+    for (const machine of cluster.running) {
+      if (machine.rejection === undefined) continue;
+      if (!this.damaged.has(machine) && !this.lost.has(machine.nodeId)) {
+        throw new Error(`a node rejects its undamaged folder\n  ${machine.name}: ${machine.rejection.message}`);
+      }
+      if (await this.#replaceOrRepair(machine, hasLeader)) return true;
+    }
+    if (!hasLeader) {
+      if (!isMajorityDamaged || quietMs < 3 * patienceMs) return false;
+      await this.continueAlone();
+      return true;
+    }
+
+    const [, added] = advice(/Run "tailrace cluster add (\w+)"/) ?? [];
+    if (added) this.#scene.provoke();
+    if (added)
+      await commands.call(`cluster add ${added}`, ({ cluster }, to) => cluster.addVoter({ nodeId: added }, to));
+    if (advice(/"tailrace archive adopt/)) {
+      await commands.call("archive adopt --accept-loss", (_, options, url) =>
+        createClient(ArchiveService, cluster.transportTo(url)).adoptArchive({ acceptLoss: true }, options),
+      );
+    }
+    for (const machine of this.gone) await this.#remove(machine);
+    if (waitedMs < patienceMs) return false;
+
+    const [, degraded] = advice(/^Node (\w+) is degraded.*(journal is corrupt|catalogue is stopped)/) ?? [];
+    if (degraded && (await this.#replaceOrRepair(cluster.machineOf(degraded), true))) return true;
+    const [, names] = advice(/"tailrace cluster recover((?: [a-z]\b)*)/) ?? [];
+    const named = names?.split(" ").filter(Boolean);
+    if (named?.every((id) => this.lost.has(id)) && this.damaged.size > 0 && (await this.recover(named))) return true;
+    const [, corrupt] = advice(/^Node (\w+) is degraded.*corruption keeps/) ?? [];
+    if (corrupt && quietMs > 2 * patienceMs) return await this.#repair(cluster.machineOf(corrupt));
+
+    if (advice(/resume-retention/) && !advice(/no leader/)) {
+      const repeated = await Promise.all(ledger.repeatSettings.map((repeat) => this.#app.attempt(repeat)));
+      if (repeated.includes(false)) return false;
+      await commands.call("streams resume-retention", ({ streams }, options) =>
+        streams.resumeRetention({ streams: ["*", "_*"] }, options),
+      );
+    }
+    return false;
+  }
+
+  /** An empty folder is the cure if the cluster can do without this one. Otherwise a repair is. */
+  async #replaceOrRepair(machine: Machine, hasLeader: boolean): Promise<boolean> {
+    const isReplaceable = hasLeader && this.#voters.filter((id) => id !== machine.nodeId).length >= 2;
+    const isObserver = hasLeader && !this.#voters.includes(machine.nodeId);
+    const { rejection } = machine;
+    await machine.switchOff();
+    const prefersEmpty = (isReplaceable || isObserver) && this.#random.chance(0.5);
+    const isRepaired = !prefersEmpty && (await this.commands.repair(machine));
+    if (isRepaired) this.lost.add(machine.nodeId);
+    else if (isReplaceable || isObserver) this.wipe(machine);
+    else if (rejection) {
+      Object.assign(machine, { isOn: true, rejection });
+      return false;
+    }
+    machine.switchOn();
+    return true;
+  }
+
+  async #repair(machine: Machine): Promise<boolean> {
+    await machine.switchOff();
+    await this.commands.repair(machine);
+    machine.switchOn();
+    return true;
+  }
+
+  /** "Its host is gone". */
+  async #remove(machine: Machine): Promise<void> {
+    const { nodeId } = machine;
+    const remove = () =>
+      this.commands.call(`cluster remove ${nodeId}`, ({ cluster }, options) =>
+        cluster.removeVoter({ nodeId }, options),
+      );
+    if (this.#voters.includes(nodeId) && !(await remove())) return;
+    this.gone.delete(machine);
+    this.#scene.cluster.members.delete(machine);
+  }
+}
+
+/** How much of the streams a folder has. An empty one comes last. */
+async function sizeOf(machine: Machine): Promise<number> {
+  const ends = [...(await copiesOn(machine)).values()].map(({ end }) => end);
+  return machine.hasData ? ends.reduce((sum, end) => sum + end, 0) : -1;
+}
+
+/** The first finding without its names, so that a shrunk run can fail in the same way. */
+function kindOf([first]: readonly Finding[]): string {
+  return (
+    (first?.what ?? "")
+      .replace(/^On [^,]*(, [a-l]\b)*, /, "")
+      .replace(/^(Node|Voter) [a-l]\b/, "$1")
+      .split(/[:(.,]/, 1)[0] ?? ""
+  );
+}

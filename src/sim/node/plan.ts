@@ -1,0 +1,58 @@
+/**
+ * What a seed determines before its run begins: the cluster's shape, the workloads, and the steps.
+ * @module
+ */
+import { crc32 } from "node:zlib";
+import { SimRandom } from "../random.ts";
+import type { Shape } from "./cluster.ts";
+import { type FaultKind, faults } from "./faults.ts";
+import type { IncidentKind } from "./incidents.ts";
+
+export type Step = { readonly pauseMs: number } & (
+  | { readonly kind: "fault"; readonly fault: FaultKind }
+  | { readonly kind: "incident"; readonly incident: IncidentKind }
+);
+
+export interface Plan {
+  readonly shape: Shape;
+  readonly hasFewReplicas: boolean;
+  readonly workloads: readonly string[];
+  readonly steps: readonly Step[];
+  /** The faults that may coincide with the operator's steps. */
+  readonly provoked: readonly FaultKind[];
+}
+
+/** Damage is the most frequent, because its cure has the most branches. */
+const incidentKinds = [
+  ...["corrupt", "corrupt", "corrupt", "corrupt", "wipe", "wipe", "wipe"],
+  ...["grow", "shrink", "shrink", "swap", "copy", "snapshot", "oldDisk"],
+] as [IncidentKind, ...IncidentKind[]];
+
+/** A new workload changes only the plans that pick it. */
+export function drawPlan(seed: number, known: readonly string[], nodes?: number): Plan {
+  const random = SimRandom.of(seed, 0);
+  const size = nodes ?? random.pick([1, 1, 2, 3, 3, 3, 3, 4, 4, 5, 6]);
+  const observers = size > 1 && random.chance(size === 3 ? 0.15 : 0.5) ? 1 : 0;
+  const isStandalone = size === 1 && random.chance(0.5);
+  const shape = {
+    voters: size - observers,
+    observers,
+    spares: size < 3 ? 2 : Math.min(2, Math.max(6 - size, 0)),
+    isStandalone,
+  };
+  const rankOf = (name: string) => SimRandom.of(seed, crc32(name)).word();
+  const workloads = known.toSorted((a, b) => rankOf(a) - rankOf(b)).slice(0, random.pick([1, 2, 2, 4]));
+  // Each run has only some kinds of fault, so that those meet each other often.
+  const [first = "kill", ...others] = random
+    .shuffled(Object.keys(faults) as FaultKind[])
+    .slice(0, random.between(2, 6));
+  const incidentShare = random.pick([0, 0.4, 0.6, 0.8, 1]);
+  const steps = Array.from({ length: random.between(2, 6) }, (_, number): Step => {
+    const pauseMs = random.skewed(100, 6_000);
+    if (!random.chance(incidentShare)) return { kind: "fault", fault: random.pick([first, ...others]), pauseMs };
+    if (workloads.includes("backups") && random.chance(0.4)) return { kind: "incident", incident: "disaster", pauseMs };
+    const isOfSoleVoter = size === 1 && number === 0 && random.chance(0.6);
+    return { kind: "incident", incident: random.pick(isOfSoleVoter ? ["snapshot", "grow"] : incidentKinds), pauseMs };
+  });
+  return { shape, hasFewReplicas: random.chance(0.5), workloads, steps, provoked: [first, ...others] };
+}

@@ -1,0 +1,80 @@
+/**
+ * The simulator of the whole node. It replaces globals while a seed runs, so it needs a process of its own.
+ * @module
+ */
+import { readdirSync } from "node:fs";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { forgetProducers } from "../../client/append/producer-pool.ts";
+import { countFreezes } from "../../client/transport/thaw.ts";
+import { numbersTo } from "../number-ranges.ts";
+import { withoutParts } from "../shrink.ts";
+import type { Simulation } from "../simulation.ts";
+import type { Workload } from "./app.ts";
+import { faults } from "./faults.ts";
+import { patchGlobals } from "./globals.ts";
+import { incidents } from "./incidents.ts";
+import { drawPlan } from "./plan.ts";
+import { provocations, runPlan } from "./run.ts";
+import { World } from "./world.ts";
+
+/** The numbers of the steps that a run takes, the names of its workloads, and perhaps `provocations`. */
+export type NodeScript = readonly (number | string)[];
+
+const storyLinesMax = 40;
+
+const workloads = new Map<string, Workload>();
+for (const file of readdirSync(new URL("workloads", import.meta.url)).sort()) {
+  workloads.set(file.replace(/\.ts$/, ""), (await import(`./workloads/${file}`)).default);
+}
+// A node loads it on demand, which a run can't wait for.
+await import("../../node/archive.ts");
+
+export const nodeSimulation: Simulation<NodeScript, never> = {
+  name: "node",
+  profiles: [],
+  hasNodes: true,
+  async run(seed, { nodes, script: given, trace }) {
+    const plan = drawPlan(seed, [...workloads.keys()], nodes);
+    const script = given ?? [...plan.workloads, provocations, ...numbersTo(plan.steps.length)];
+    const chosen = new Map([...workloads].filter(([name]) => script.includes(name)));
+    const world = new World(seed, trace);
+    await simulate(world, () => runPlan(world, plan, chosen, script));
+    trace?.(`fingerprint ${world.fingerprint} after ${world.nowMs} ms`);
+    const story = world.story.slice(0, storyLinesMax).map((line) => `\n${line.slice(0, 200)}`);
+    const failure = world.failure && new Error(world.failure.message + story.join(""));
+    return { seed, script, failure, tally: world.tally };
+  },
+  shorter: withoutParts,
+  scriptText: (script) => script.join(",") || "none",
+  readScript: (text) =>
+    text.split(",").flatMap((part): NodeScript => {
+      if (/^\d+$/.test(part)) return [Number(part)];
+      if (workloads.has(part) || part === provocations || part === "none") return [part];
+      throw new RangeError(`"${part}" is neither a step's number nor one of ${[...workloads.keys()].join(", ")}`);
+    }),
+  expectedEvents: [
+    ...Object.keys(faults).map((kind) => `fault: ${kind}`),
+    ...Object.keys(incidents).map((kind) => `incident: ${kind}`),
+    ...["a stream was recovered", "a folder was repaired", "a folder continued alone", "a backup was restored"],
+    ...["a stream was read from the archive", "a former sole voter started on a snapshot"],
+  ],
+};
+
+/** Runs `work` in a world. The client's process-wide state is the same before each run. */
+export async function simulate(world: World, work: () => Promise<void>): Promise<void> {
+  process.on("unhandledRejection", world.fail).on("uncaughtException", world.fail);
+  await new Promise<void>((resolve) => {
+    setImmediate(() => {
+      const restore = patchGlobals(world);
+      forgetProducers();
+      // The client starts this timer only in the first run.
+      setInterval(countFreezes, 500);
+      world.run(work);
+      restore();
+      resolve();
+    });
+  });
+  // The runtime reports unhandled rejections only now.
+  await nextTurn();
+  process.off("unhandledRejection", world.fail).off("uncaughtException", world.fail);
+}

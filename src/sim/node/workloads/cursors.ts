@@ -1,0 +1,18 @@
+/** A reader that keeps its progress in a cursor, and often starts again. */
+import { text } from "../../../client/index.ts";
+import type { Workload } from "../app.ts";
+
+export default {
+  start(app) {
+    const orders = app.feed("orders");
+    const stream = app.cluster.connect(app.random).stream("orders", { codec: text });
+    const processed = new Set<string>();
+    app.supervise(async () => {
+      const signal = AbortSignal.timeout(app.random.between(2_000, 30_000));
+      for await (const { offset, value } of stream.read({ cursor: "billing", follow: true, signal })) {
+        processed.add(orders.saw(offset, value));
+      }
+    });
+    return () => app.consumed("a cursor", orders, processed);
+  },
+} satisfies Workload;

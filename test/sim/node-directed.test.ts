@@ -1,0 +1,113 @@
+/** Faults that random runs of the whole node have found. Each test takes the steps that matter. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { createBackup } from "../../src/backup/create-backup.ts";
+import { Hold } from "../../src/backup/hold.ts";
+import { LogSource } from "../../src/backup/log-source.ts";
+import { present } from "../../src/base/assert.ts";
+import { text } from "../../src/client/index.ts";
+import { findingsOf } from "../../src/cluster/diagnosis/findings.ts";
+import type { Shape } from "../../src/sim/node/cluster.ts";
+import { filesOf } from "../../src/sim/node/damage.ts";
+import { copiesOn } from "../../src/sim/node/folders.ts";
+import type { Machine } from "../../src/sim/node/machine.ts";
+import { openStage, type Stage } from "../../src/sim/node/run.ts";
+import { simulate } from "../../src/sim/node/simulation.ts";
+import { World } from "../../src/sim/node/world.ts";
+
+/** So large that each record goes to a segment. */
+const large = { paddingMin: 20_000, paddingMax: 20_000 };
+
+function directed(name: string, shape: Partial<Shape>, steps: (stage: Stage) => Promise<void>): void {
+  test(name, { timeout: 120_000 }, async () => {
+    const world = new World(1);
+    const whole = { voters: 1, observers: 0, spares: 0, isStandalone: false, ...shape };
+    await simulate(world, async () => {
+      const stage = await openStage(world, { shape: whole, hasFewReplicas: false, provoked: [] });
+      await steps(stage);
+      await stage.finish();
+    });
+    assert.ifError(world.failure);
+  });
+}
+
+/** Stops a node, and flips a bit at a share of a stream's first segment. */
+async function corrupt({ operator }: Stage, machine: Machine, name: string, share: number): Promise<void> {
+  await machine.switchOff();
+  const { id } = present((await copiesOn(machine)).get(name), "the node has the stream");
+  const { node, content } = present(filesOf(machine, id)[0], "the stream has a segment");
+  const at = Math.floor(share * content.length) + 20;
+  node.corrupt(at, Uint8Array.of((content[at] ?? 0) ^ 1));
+  operator.damaged.add(machine);
+}
+
+for (const [what, share] of [
+  ["emptied", 0],
+  ["shortened", 0.5],
+] as const) {
+  directed(`an only voter's ${what} stream goes on, and its observer follows`, { observers: 1 }, async (stage) => {
+    const { app, operator, scene } = stage;
+    app.feed("s", { count: 10, ...large });
+    await Promise.all(scene.loops);
+    const voter = scene.cluster.machineOf("a");
+    await corrupt(stage, voter, "s", share);
+    await operator.commands.repair(voter);
+    voter.switchOn();
+  });
+}
+
+directed("a backup doesn't combine a cursor from before a repair with records from after it", {}, async (stage) => {
+  const { app, operator, scene } = stage;
+  const { cluster, ledger, world } = scene;
+  const machine = cluster.machineOf("a");
+  const stream = app.client.stream("s", { codec: text });
+  const fill = async () => {
+    for (let count = 0; count < 10; count++) await stream.append(".".repeat(20_000));
+  };
+  await fill();
+  await stream.cursor("reader").commit(10);
+  let repaired: Promise<void> | undefined;
+  class Interrupted extends LogSource {
+    override async rangeOf(name: string, id?: number) {
+      if (name === "s") repaired ??= repair();
+      await repaired;
+      return await super.rangeOf(name, id);
+    }
+  }
+  const repair = async () => {
+    await corrupt(stage, machine, "s", 0.55);
+    await operator.commands.repair(machine);
+    machine.switchOn();
+    await fill();
+  };
+  const store = cluster.archive.clientOf(world.app);
+  const source = new Interrupted(app.client.services, () => {});
+  const context = { source, store, notify() {}, tally: { bytes: 0, add() {} }, replaced: new Set<string>() };
+  const { manifest } = await createBackup(context, undefined, (_, name) => new Hold(store, name, scene.quiet));
+  ledger.backups.set(manifest.name, 0);
+  await machine.switchOff();
+  machine.insertDisk();
+  await operator.continueAlone();
+  await operator.cure();
+  const cursor = await app.client.services.consumers.getCursor({ stream: "s", cursor: "reader" });
+  assert.deepEqual([cursor.cursor?.offset, (await stream.describe())?.nextOffset], [5n, 15]);
+});
+
+directed("the status is never clean while a stream's only copy is lost", { voters: 3 }, async (stage) => {
+  const { app, operator, scene } = stage;
+  const { cluster, world } = scene;
+  app.feed("s", { count: 1, replicationFactor: 1 });
+  await world.sleep(6_000);
+  const { stream } = await app.client.services.streams.getStream({ name: "s" });
+  const machine = cluster.machineOf(stream?.replicas?.leader ?? "");
+  await machine.switchOff();
+  operator.wipe(machine);
+  // The node then serves for a while before it has created the empty log.
+  machine.disk.slowness = 60;
+  machine.switchOn();
+  for (const endMs = world.nowMs + 5_000; world.nowMs < endMs; await world.sleep(20)) {
+    const overview = await operator.commands.status();
+    if (overview) assert.notDeepEqual(findingsOf(overview, Date.now()), []);
+  }
+  machine.disk.slowness = 1;
+});

@@ -1,0 +1,45 @@
+/** Random runs of the whole node, and what its simulator promises. */
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { describe, test } from "node:test";
+import { shortened } from "../../src/sim/campaign.ts";
+import { faults } from "../../src/sim/node/faults.ts";
+import { drawPlan } from "../../src/sim/node/plan.ts";
+import { nodeSimulation } from "../../src/sim/node/simulation.ts";
+import { root } from "../support/doc-pages.ts";
+import { randomRuns } from "./support/random-runs.ts";
+
+const timeout = 600_000;
+
+describe("no record is lost without notice, and the operator gets a clean status", () => {
+  randomRuns(nodeSimulation, { from: 1, seeds: 12, mustCover: [], longFactor: 20 });
+});
+
+test("a seed gives the same trace alone and after others", { timeout }, async () => {
+  const [seed, nodes, script] = [7, 3, "archive,groups,push,writers,0"];
+  const args = ["node", "--from", `${seed}`, "--nodes", `${nodes}`, "--run", script, "--trace"];
+  const command = ["--no-env-file", `${root}/src/sim/command/main.ts`, ...args];
+  const alone = execFileSync(process.execPath, command, { encoding: "utf8", maxBuffer: 64 << 20 });
+  const lines: string[] = [];
+  await nodeSimulation.run(seed + 1, { nodes: 1, script: ["groups", "writers"] });
+  await nodeSimulation.run(seed, {
+    nodes,
+    script: nodeSimulation.readScript(script),
+    trace: (line) => lines.push(line),
+  });
+  assert.match(alone, /^fingerprint \d+ /m);
+  assert.equal(`${lines.join("\n")}\nseed ${seed} passes\n`, alone);
+});
+
+test("a failure tells its story, and shrinks to the step that causes it", { timeout }, async (t) => {
+  const stepsOf = (seed: number) => drawPlan(seed, [], 1).steps.map((step) => step.kind === "fault" && step.fault);
+  let seed = 1;
+  while (stepsOf(seed).length !== 3 || stepsOf(seed).includes(false) || stepsOf(seed).indexOf("reset") !== 2) seed++;
+  const { reset } = faults;
+  t.after(() => Object.assign(faults, { reset }));
+  faults.reset = (target) => reset(target).then(() => Promise.reject(new Error("a planted fault")));
+  const failed = await nodeSimulation.run(seed, { nodes: 1, script: [0, 1, 2] });
+  const { script, failure } = await shortened(nodeSimulation, failed, { nodes: 1 });
+  assert.deepEqual(script, [2]);
+  assert.match(`${failure?.message}`, /^a planted fault\n.*workloads: \n *[\d.]+ s {2}connections of a are reset$/);
+});

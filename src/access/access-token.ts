@@ -5,7 +5,6 @@
  *   security.
  * @module
  */
-
 import { hash, timingSafeEqual } from "node:crypto";
 import { crc32 } from "node:zlib";
 import { hex } from "../base/units.ts";

@@ -3,7 +3,6 @@
  * has no portable way to trust a private authority.
  * @module
  */
-
 import * as fs from "node:fs";
 import * as http from "node:http";
 import * as https from "node:https";

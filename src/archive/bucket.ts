@@ -2,7 +2,6 @@
  * A bucket in S3 or on an S3-compatible server. The endpoint and credentials are those that AWS's tools would use.
  * @module
  */
-
 import { createHash } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import { AwsV4Signer } from "aws4fetch";

@@ -8,7 +8,6 @@
  * - The heaps over the pages are a cache. They are rebuilt from the pages unless the group has their version.
  * @module
  */
-
 import { present } from "../base/assert.ts";
 import { Deadlines } from "../base/deadlines.ts";
 import { RecentValues } from "../base/recent-values.ts";

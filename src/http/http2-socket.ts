@@ -3,7 +3,6 @@
  * each turn of the event loop.
  * @module
  */
-
 import type * as net from "node:net";
 import { recycle } from "../base/buffer-pool.ts";
 import { plainBytes } from "../base/bytes.ts";

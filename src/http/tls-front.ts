@@ -3,7 +3,6 @@
  * chose.
  * @module
  */
-
 import { constants, X509Certificate } from "node:crypto";
 import type * as net from "node:net";
 import * as tls from "node:tls";

@@ -2,7 +2,6 @@
  * The stage that reads the node's certificates and key sets. `tailrace doctor` runs it too.
  * @module
  */
-
 import type { Logger } from "pino";
 import { issuerKeysOf, type JwtSettings, JwtVerifier } from "../access/jwt.ts";
 import type { TlsOptions } from "../base/tls-options.ts";

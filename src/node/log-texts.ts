@@ -2,7 +2,6 @@
  * A node's log messages about its data folder and about fatal errors.
  * @module
  */
-
 import type { Logger } from "pino";
 import type { Host } from "../host/host.ts";
 import { isOutOfMemory, outOfMemoryMessage } from "../host/out-of-memory.ts";

@@ -2,7 +2,6 @@
  * The stage that reads the push keys, and creates the sender's HTTP client. `tailrace doctor` runs it too.
  * @module
  */
-
 import { present } from "../base/assert.ts";
 import { readHostPort } from "../base/host-port.ts";
 import { type IpRange, ipRangesHint, readIpRange } from "../base/ip-address.ts";

@@ -1,5 +1,4 @@
 /** Counts the writes that records cause between three Raft cores, with real outboxes, in virtual time. */
-
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";

@@ -11,6 +11,7 @@ import { openStore } from "../../src/archive/open-store.ts";
 import type { StoreLimits } from "../../src/archive/store-limits.ts";
 import { takeTurn } from "../../src/archive/turns.ts";
 import { UnreadableError } from "../../src/archive/unreadable-error.ts";
+import { systemClock } from "../../src/host/clock.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { eventually } from "../support/eventually.ts";
 import { MemoryBucket, rejectWith } from "../support/memory-bucket.ts";
@@ -109,7 +110,7 @@ describe("a bucket", () => {
     // Other transfers have the next 5,000 turns.
     let othersAreDone = false;
     const others = async () => {
-      await Promise.all(Array.from({ length: 5_000 }, takeTurn));
+      await Promise.all(Array.from({ length: 5_000 }, () => takeTurn(systemClock)));
       othersAreDone = true;
     };
     bucket.before = () => void others();

@@ -1,5 +1,4 @@
 /** Signing in to the console, and its view of permissions, the policy and tokens. */
-
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { after, before, describe, test } from "node:test";

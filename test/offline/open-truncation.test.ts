@@ -3,7 +3,6 @@
  * (`cutDone`). Such a truncation is called open. A repair that replaces the journal must not bring the truncated
  * batches back.
  */
-
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";

@@ -2,7 +2,6 @@
  * After random bit flips and a repair, the folder starts. Each remaining stream has a prefix of its records, or all of
  * them if no loss was reported, and accepts appends.
  */
-
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";

@@ -2,7 +2,6 @@
  * `tailrace repair DIR` reports the loss. With --accept-loss it leaves a folder on which a node starts, and whose
  * streams accept appends after their intact prefix. Nothing is deleted, and a killed repair can be run again.
  */
-
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";

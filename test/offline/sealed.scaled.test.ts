@@ -2,7 +2,6 @@
  * Corruption above a log's flushed position, in a segment that has a successor. The successor proves that the whole
  * segment was synced, so this is not a torn write.
  */
-
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";

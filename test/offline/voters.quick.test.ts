@@ -2,7 +2,6 @@
  * Checks in which logs `tailrace repair` makes the folder's new disk the voter. A repair must never give a log a second
  * leader, while the original of a copied folder or another node of the cluster may still lead it.
  */
-
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";

@@ -2,7 +2,6 @@
  * Opens the archive as a node does, and tries each kind of request that a node makes.
  * @module
  */
-
 import * as fs from "node:fs/promises";
 import * as path from "node:path";
 import { ArchiveError } from "../../archive/archive-error.ts";

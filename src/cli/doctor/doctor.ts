@@ -2,7 +2,6 @@
  * `tailrace doctor`: checks whether a node with the given `serve` settings can run on this machine.
  * @module
  */
-
 import { pino } from "pino";
 import { counted } from "../../base/units.ts";
 import { systemNodeHost } from "../../node/host.ts";

@@ -2,7 +2,6 @@
  * Reads the push key file as a node does.
  * @module
  */
-
 import { isNeedlesslyReadable } from "../../host/tls-files.ts";
 import { systemNodeHost } from "../../node/host.ts";
 import { openPush } from "../../node/push.ts";

@@ -2,7 +2,6 @@
  * Opens certificates and key sets as a node does, and reports what the node would log about them.
  * @module
  */
-
 import { X509Certificate } from "node:crypto";
 import * as net from "node:net";
 import { Registry } from "prom-client";

@@ -3,7 +3,6 @@
  * name; TLS is verified for the endpoint's host.
  * @module
  */
-
 import type * as net from "node:net";
 import * as tls from "node:tls";
 import { errorCodeOf } from "../../base/thrown.ts";

@@ -1,5 +1,4 @@
 /** The client against scripted servers on loopback, in virtual time. test/push/outbound.test.ts covers TLS. */
-
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import * as net from "node:net";

@@ -2,7 +2,6 @@
  * The HTTP client of the sender. It has no code for redirects or proxies, and never lets the runtime look up a name.
  * @module
  */
-
 import { readIpAddress } from "../../base/ip-address.ts";
 import { retryAfterWaitMs } from "../../base/retry-after.ts";
 import { waitAtMost } from "../../base/sleep.ts";

@@ -2,7 +2,6 @@
  * A sender on real streams and groups in memory, in virtual time, with a scripted endpoint.
  * @module
  */
-
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { ManualClock } from "../../../test/support/manual-clock.ts";
 import { MemoryFolder } from "../../../test/support/memory-folder.ts";

@@ -1,5 +1,4 @@
 /** Posts to each URL of its arguments in turn, and prints the outcomes as JSON. Every name resolves to 127.0.0.1. */
-
 import { readIpRange } from "../../../src/base/ip-address.ts";
 import { systemClock } from "../../../src/host/clock.ts";
 import { systemHost } from "../../../src/host/host.ts";

@@ -3,7 +3,6 @@
  * changes of its log are committed, or what it has missed, until it hears from a leader. See `PolicyKnowledge`.
  * @module
  */
-
 import type { Logger } from "pino";
 import { noPolicy, type Policy, parsePolicy } from "../../../access/policy.ts";
 import { sleep } from "../../../base/sleep.ts";

@@ -128,24 +128,30 @@ function onMessages(api: FrontContext, operation: RpcOperation): HotHandler {
   };
 }
 
-/** Tag of the field `stream` in an AppendRequest. */
+/** Tag of the field `stream` in the requests of Append and AppendStream. */
 const streamTag = 0x12;
 const unconditional: AppendOptions = Object.freeze({ field: "records" });
 const decoder = new TextDecoder();
 
-/**
- * Decodes a serialized AppendRequest. Most requests have only records and a stream name, and are decoded without
- * protobuf-es.
- */
-export function* decodeAppend(request: Uint8Array): Steps<AppendCommand> {
+/** Decodes a serialized AppendRequest. */
+export function decodeAppend(request: Uint8Array): Steps<AppendCommand> {
+  return decodeCommand(AppendRequestSchema, request, request);
+}
+
+/** Most requests have only records and a stream name, and are decoded without protobuf-es. */
+function* decodeCommand(
+  schema: typeof AppendRequestSchema | typeof AppendStreamRequestSchema,
+  request: Uint8Array,
+  message?: Uint8Array,
+): Steps<AppendCommand> {
   const { records, rest } = yield* splitRecords(request);
   const stream = rest[0] === streamTag && rest[1] === rest.length - 2 ? shortAscii(rest.subarray(2)) : undefined;
-  if (stream === undefined) return appendCommand(yield* parse(AppendRequestSchema, rest), records, request);
+  if (stream === undefined) return appendCommand(yield* parse(schema, rest), records, message);
   return {
     stream,
     streamId: undefined,
     payload: records,
-    message: request,
+    message,
     isRefusedElsewhere: false,
     options: unconditional,
     settings: undefined,
@@ -170,7 +176,7 @@ function commandsOf(
   const deferred = (result: IteratorResult<Uint8Array>): Deferred | Promise<Deferred> => {
     if (result.done === true) return result;
     const { length } = result.value;
-    const steps = decodeStreamed(result.value);
+    const steps = decodeCommand(AppendStreamRequestSchema, result.value);
     if (length <= stepBytes) return { done: false, value: () => atOnce(steps) };
     return Promise.resolve(decodeInTurns(api, call, steps, length)).then((command) => ({
       done: false,
@@ -178,11 +184,6 @@ function commandsOf(
     }));
   };
   return { [Symbol.asyncIterator]: () => ({ next: () => iterator.next().then(deferred) }) };
-}
-
-function* decodeStreamed(request: Uint8Array): Steps<AppendCommand> {
-  const { records, rest } = yield* splitRecords(request);
-  return appendCommand(yield* parse(AppendStreamRequestSchema, rest), records);
 }
 
 /**

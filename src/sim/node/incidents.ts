@@ -280,17 +280,26 @@ async function lagSome({ random, world }: Incident, machines: readonly Machine[]
 
 /** @param lostNodes If given, an impatient operator may run a recovery with these names while the nodes start. */
 async function startInAnyOrder(incident: Incident, machines: readonly Machine[], lostNodes?: readonly string[]) {
-  const { operator, random, world } = incident;
-  for (const machine of random.shuffled(machines)) {
-    await world.sleep(random.skewed(1, 4_000));
-    if (random.chance(0.3)) {
+  const { cluster, operator, random, world } = incident;
+  const start = (machine: Machine, isSlow: boolean) => {
+    if (isSlow) {
       machine.disk.slowness = random.skewed(100, 1_000);
       world.app.after(4_000, () => Object.assign(machine.disk, { slowness: 1 }));
     }
     machine.switchOn();
+  };
+  for (const machine of random.shuffled(machines)) {
+    await world.sleep(random.skewed(1, 4_000));
+    start(machine, random.chance(0.3));
   }
   incident.provoke();
-  if (lostNodes === undefined || random.chance(0.6)) return;
+  if (lostNodes === undefined || random.chance(0.5)) return;
+  const [intact] = random.shuffled(cluster.running.filter((machine) => !machines.includes(machine)));
+  if (intact && random.chance(0.5)) {
+    world.tell(`${intact.name} is restarted`);
+    await intact.switchOff();
+    start(intact, true);
+  }
   await world.sleep(random.skewed(50, 3_000));
   await operator.recover(lostNodes);
 }

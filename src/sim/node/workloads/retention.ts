@@ -12,7 +12,9 @@ export default {
       await client.services.streams.updateStream({ name: "kept", settings: { retentionAgeS: 0n } });
       liftedAtMs = Math.min(liftedAtMs, world.nowMs);
     };
-    const kept = app.feed("kept", { count: 12, retentionAgeMs, after: lift });
+    // Large records go to a segment, where damage spares the catalogue.
+    const padding = app.random.chance(0.7) ? { paddingMin: 20_000, paddingMax: 20_000 } : {};
+    const kept = app.feed("kept", { count: 12, retentionAgeMs, after: lift, ...padding });
     kept.mayExpire = ({ sentAtMs }) => sentAtMs + retentionAgeMs < liftedAtMs;
     ledger.repeatSettings.push(lift);
     return undefined;

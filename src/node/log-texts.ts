@@ -87,9 +87,11 @@ export function logFullDisk(why: NoSpaceError, logger: Logger): void {
   logger.error(`${which} are rejected: ${why.message}. ${diskAdvice(why.code).todo}`);
 }
 
-export function logDiskFailure(error: Error, logger: Logger): void {
+/** Returns the reason that `/readyz` reports. */
+export function logDiskFailure(error: Error, logger: Logger): string {
   const { why, todo } = diskAdvice(error instanceof DiskError ? error.code : "unknown");
   logger.fatal({ err: error }, `The node is stopping: ${why}. ${error.message}. ${todo}`);
+  return "the node's disk failed";
 }
 
 /** Logs a fatal error, and returns the reason that `/readyz` reports. */

@@ -170,16 +170,11 @@ function standaloneView(
 }
 
 /** After a fatal error, the node rejects all requests. */
-function firstFailure({ logger, status, fault }: NodeContext, folder: DataFolder): Promise<Error> {
-  return Promise.race([
-    folder.failed.then((error) => {
-      status.fail("the node's disk failed");
-      logDiskFailure(error, logger);
-      return error;
-    }),
-    fault.raised.then((error) => {
-      status.fail(logFault(error, logger));
-      return error;
-    }),
+async function firstFailure({ logger, status, fault }: NodeContext, folder: DataFolder): Promise<Error> {
+  const { error, log } = await Promise.race([
+    folder.failed.then((error) => ({ error, log: logDiskFailure })),
+    fault.raised.then((error) => ({ error, log: logFault })),
   ]);
+  status.fail(log(error, logger));
+  return error;
 }

@@ -38,6 +38,8 @@ export async function openStorage(context: NodeContext): Promise<Storage> {
     onDiscarded: (id, range) => logDiscarded(logger, status.streams, id, range),
   });
   disposal.defer("storage", () => folder.close());
+  // This ends the waits of the start.
+  void folder.failed.then(context.fault.raise);
   const purges = await PurgeSchedule.open({ folder, path: context.dataFolder, disk: host.disk, clock: host.clock });
   status.reach({ kind: "storage", folder });
   context.tracer?.start(folder.nodeId);

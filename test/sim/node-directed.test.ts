@@ -111,3 +111,19 @@ directed("the status is never clean while a stream's only copy is lost", { voter
   }
   machine.disk.slowness = 1;
 });
+
+directed("a node whose disk fails while it waits for a leader exits", { voters: 3 }, async ({ operator, scene }) => {
+  const { cluster, world } = scene;
+  const machine = cluster.machineOf("c");
+  await machine.switchOff();
+  operator.wipe(machine);
+  machine.switchOn();
+  const { server, disk } = machine;
+  // Joining takes less, and finding the leader takes more.
+  await world.sleep(200);
+  assert.equal(server?.node, undefined);
+  disk.faults = { ...disk.faults, syncFails: 1 };
+  await world.sleep(5_000);
+  assert.notEqual(machine.server, server);
+  disk.faults = { ...disk.faults, syncFails: 0 };
+});

@@ -129,8 +129,9 @@ export class Operator {
     const { cluster, world } = this.#scene;
     const problem = (what: string): Finding => ({ severity: "problem", what, todo: "See the node's log" });
     if (overview === undefined) return [problem("No node answers")];
-    // A node that was standalone has no name there at first.
-    if (overview.cluster.voters.length > 0) this.#voters = overview.cluster.voters.map((id) => id || "a");
+    // A voter that was standalone, or has continued alone, has no name there at first.
+    const { voters } = overview.cluster;
+    if (voters.length > 0) this.#voters = voters.map((id) => id || (this.#voters[0] ?? "a"));
     cluster.voters = this.#voters.length;
     const found = findingsOf(overview, world.app.nowMicros() / 1000);
     // The supervisor shows these.

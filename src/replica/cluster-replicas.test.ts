@@ -131,6 +131,18 @@ describe("ClusterReplicas", () => {
     driver.stop();
   });
 
+  test("an empty log that becomes the sole voter is held throughout, also if its stream is placed elsewhere", async () => {
+    const { logs, driver, stream } = await logsOf(() => ({}));
+    const moved = { ...stream, nodes: ["2"] };
+    await logs.leave(moved);
+    const before = logs.holds(moved);
+    const forcing = logs.forceSoleVoter(moved);
+    const during = logs.holds(moved);
+    await forcing;
+    assert.deepEqual([before, during, logs.holds(moved)], [false, true, true]);
+    driver.stop();
+  });
+
   test("a recovery learns of a log before it is loaded", async () => {
     const { logs, driver, stream } = await logsOf(() => ({}));
     const copies = () => localCopies(driver, undefined, ["1"]).copies.map(({ isLed: _, ...copy }) => copy);

@@ -168,6 +168,8 @@ export class ClusterReplicas implements Replicas {
 
   holds({ id, nodes, creation }: Pick<StoredStream, "id" | "nodes" | "creation">): boolean {
     const { folder } = this.#options;
+    // A placeholder that is closed may be becoming the only voter.
+    if (this.#busy.has(id)) return true;
     if (folder.log(id) !== undefined) return this.#isPlacedHere(nodes) || !this.#isPlaceholder({ id, nodes });
     // An outdated catalogue may list a stream whose log this node has already removed. A new log would have the old
     // replica's id, but not the batch that closed the stream.

@@ -18,6 +18,8 @@ interface Incident extends Scene {
   readonly random: SimRandom;
 }
 
+const firstScrubMs = 7_000;
+
 export const incidents = { wipe, corrupt, grow, shrink, swap, copy, snapshot, oldDisk, disaster };
 
 export type IncidentKind = keyof typeof incidents;
@@ -77,7 +79,10 @@ async function corrupt(incident: Incident): Promise<void> {
     await startInAnyOrder(incident, victims, []);
   }
   // The scrub finds the damage in its first pass after a start, or else in its next one.
-  await world.sleep(how === "running" ? 35_000 : 7_000);
+  await world.sleep(how === "running" ? 35_000 : firstScrubMs);
+  const isEarly = ({ isOn, rejection, server }: Machine) =>
+    isOn && !rejection && (server?.sinceMs ?? world.nowMs) + firstScrubMs > world.nowMs;
+  for (const endMs = world.nowMs + 60_000; victims.some(isEarly) && world.nowMs < endMs; ) await world.sleep(1_000);
 }
 
 /** During the next recovery, the copy that it continues with is damaged too. */
@@ -95,7 +100,7 @@ function corruptChosenCopy(incident: Incident): void {
     harm(incident, machine, files, `killed (for "${chosen.stream}")`);
     if (random.chance(0.7)) await operator.commands.repair(machine);
     machine.switchOn();
-    await world.sleep(7_000);
+    await world.sleep(firstScrubMs);
   };
 }
 
@@ -108,7 +113,9 @@ function harm(
   const what = damage(machine, files, random);
   if (what === undefined) return;
   world.tell(`${machine.name} is ${state}, and ${what}`);
-  world.count(`${what.includes("journal") ? "a journal" : "a segment"} was damaged`);
+  const isInJournal = what.includes("journal");
+  world.count(`${isInJournal ? "a journal" : "a segment"} was damaged`);
+  if (isInJournal) operator.mayReject.add(machine);
   operator.damaged.add(machine);
 }
 

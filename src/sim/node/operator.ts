@@ -28,6 +28,8 @@ export class Operator {
   readonly lost = new Set<string>();
   /** The nodes whose disks were lost or corrupted since the cluster was last whole. */
   readonly damaged = new Set<Machine>();
+  /** The nodes whose journals were corrupted. Only a start after a crash reads the old frames. */
+  readonly mayReject = new Set<Machine>();
   /** The hosts that are gone for good, but may still be voters. */
   readonly gone = new Set<Machine>();
   /** More damage, which happens while the next recovery runs. */
@@ -156,6 +158,7 @@ export class Operator {
 
     for (const machine of cluster.running) {
       if (machine.rejection === undefined) continue;
+      if (this.mayReject.delete(machine)) this.damaged.add(machine);
       if (!this.damaged.has(machine) && !this.lost.has(machine.nodeId)) {
         throw new Error(`a node rejects its undamaged folder\n  ${machine.name}: ${machine.rejection.message}`);
       }

@@ -28,7 +28,7 @@ export interface Host {
   costlyFileSystem(path: string): CostlyFileSystem | undefined;
 }
 
-/** What the commands on a stopped node's folder need. */
+/** The part of a host that a repair or a restore uses. */
 export type OfflineHost = Pick<Host, "clock" | "random" | "disk">;
 
 /** Plain TCP. Connections with TLS are opened by the runtime. */

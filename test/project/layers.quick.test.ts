@@ -433,7 +433,7 @@ const layers: readonly Layer[] = [
 
 const world = /\b(?:Date\.now|new Date\(\)|(?:performance\.now|setTimeout|setInterval|setImmediate|Math\.random)\b)/;
 
-/** What a `Host` provides, if it is taken from the machine instead. */
+/** Direct uses of the machine, which bypass the `Host`. */
 const machine = new RegExp(
   [
     /\b(?:systemClock|systemRandom|systemHost|(?<!#)randomFraction|nodeDisk|readOnlyDisk|lockFolder)\b/,

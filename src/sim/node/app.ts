@@ -1,5 +1,5 @@
 /**
- * What a workload works with. A workload is a file in `workloads/` whose default export is a `Workload`.
+ * A workload's client and helpers. A workload is a file in `workloads/` whose default export is a `Workload`.
  * @module
  */
 import { Code, ConnectError } from "@connectrpc/connect";
@@ -11,7 +11,7 @@ import type { Ledger, StreamLedger } from "./ledger.ts";
 import type { World } from "./world.ts";
 
 export interface Workload {
-  /** What all nodes need for it. */
+  /** Options that the workload needs on every node. */
   readonly options?: Partial<NodeOptions>;
   /** Runs on the new cluster, before any workload starts. */
   prepare?(app: App): Promise<void>;

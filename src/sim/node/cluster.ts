@@ -45,7 +45,7 @@ export class Cluster implements Site {
   clientsCutUntilMs = Number.NEGATIVE_INFINITY;
   #voters: number;
   #soleVoterAtMs = Number.NEGATIVE_INFINITY;
-  /** What the workloads need. */
+  /** The node options of the workloads. */
   readonly #options: Partial<NodeOptions>;
   readonly #shape: Shape;
 

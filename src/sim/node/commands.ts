@@ -199,7 +199,7 @@ export class Commands {
         ledger.announce(names.of(log.known.group) ?? "", end?.offset ?? 0);
       return;
     }
-    // What only other nodes had is lost too, even if this folder has other records at those offsets.
+    // Records that only other nodes had are lost too, even if this folder has other records at those offsets.
     const kept = new Set(plan.logs.flatMap(({ log, end }) => (end ? log.known.group : [])));
     ledger.announceAll((stream, { value }) => {
       const copy = copies.get(stream);

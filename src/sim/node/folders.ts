@@ -46,7 +46,7 @@ export async function copiesOn({ disk }: Machine): Promise<ReadonlyMap<string, C
   return copies;
 }
 
-/** What `tailrace repair` shows. Undefined if it rejects the folder. */
+/** The plan that `tailrace repair` shows. Undefined if the command rejects the folder. */
 export function repairPlanOf({ disk }: Machine, request: RepairRequest): Promise<RepairPlan | undefined> {
   const folder = { path: dataFolder, disk: readOnlyDisk(disk) };
   const options = { hash: systemHash, alone: request.alone };

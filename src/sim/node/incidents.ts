@@ -1,5 +1,5 @@
 /**
- * What happens to disks, and what the operator changes on purpose. The operator then cures the cluster.
+ * Incidents: damage to disks, and planned changes of the cluster. The operator then cures the cluster.
  * Plans leave out what no design can survive: a voter's disk snapshot beside a lagging node or with an only copy, and an
  * old disk that reaches no current node. So the incidents with such disks happen while there are no faults.
  * @module

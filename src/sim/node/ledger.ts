@@ -1,5 +1,5 @@
 /**
- * What the clients were told, and which losses the operator's commands have announced. Every record that a client saw
+ * The records that clients saw, and the losses that the operator's commands announced. Every record that a client saw
  * must be in its stream at the end, unless it was trimmed or is within such a loss.
  * @module
  */

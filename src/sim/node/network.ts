@@ -145,6 +145,7 @@ class Wire {
   }
 }
 
+/** Has only the members of `net.Socket` that the product uses, so it needs a cast. */
 class Socket extends Duplex {
   readonly process: Process;
   readonly localAddress: string;
@@ -238,6 +239,7 @@ class Socket extends Duplex {
   }
 }
 
+/** Has only the members of `net.Server` that the product uses, so it needs a cast. */
 class Server extends EventEmitter {
   readonly process: Process;
   readonly #network: SimNetwork;

@@ -1,5 +1,5 @@
 /**
- * What a seed determines before its run begins: the cluster's shape, the workloads, and the steps.
+ * The plan that a seed draws before its run: the cluster's shape, the workloads, and the steps.
  * @module
  */
 import { crc32 } from "node:zlib";

@@ -6,7 +6,7 @@ export default {
   start(app) {
     const streams = ["live/1", "live/2"].map((name) => app.feed(name));
     const reader = app.cluster.connect(app.random);
-    /** What each reader has read since its last failure. */
+    /** The records that each reader has read since its last failure. */
     const reads = [new Map<string, string[]>(), new Map<string, string[]>()] as const;
     const note = (read: Map<string, string[]>, name: string, record: { offset: number; value: string }) => {
       const values = read.get(name) ?? [];

@@ -44,8 +44,10 @@ function printPart(title, lines) {
   if (lines.length > 0) console.log(`\n${title}\n${lines.join("\n")}`);
 }
 
-/** The names of failed tests and the first lines of their errors. */
+/** The names of failed tests, the first lines of their errors, and the elements that a browser waited for. */
 function errorLines(output) {
-  const lines = output.split("\n").filter((line) => /^(\(fail\)|# unmet: |error: |\w*Error: )/.test(line));
+  const lines = output
+    .split("\n")
+    .filter((line) => /^(\(fail\)|# unmet: |error: |\w*Error: )|- waiting for /.test(line));
   return lines.slice(0, repeatedLinesMax).map((line) => `    ${line.slice(0, repeatedLineMax)}`);
 }

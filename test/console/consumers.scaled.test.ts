@@ -150,6 +150,9 @@ describe("the console's consumers", ifChromium, () => {
   }, async () => {
     const stream = "moved";
     await append(stream, orders(10));
+    // A typed time can't tell two appends of one millisecond apart.
+    const appendedMs = Date.now();
+    await until(() => Date.now() > appendedMs + 1);
     const { appendTime } = await append(stream, orders(20));
     await api.consumers.commitCursor({ stream, cursor: "audit", offset: 5n });
     await open(`streams/${stream}?tab=consumers`, async (page) => {

@@ -7,7 +7,7 @@
 import { metaGroup } from "../model/stream-name.ts";
 import { isOnDemand, needLeader, unpark } from "./dormancy.ts";
 import type { RaftEvent } from "./effects.ts";
-import { fetchFrom, findLeader } from "./follower.ts";
+import { findLeader, onHint } from "./follower.ts";
 import { type Group, isCampaigning, isLeaderOn, isMajority, upstreamOf } from "./group.ts";
 import { becomeLeader } from "./leader.ts";
 import { rankHash } from "./rank-hash.ts";
@@ -155,9 +155,9 @@ export function onVoteResponse(g: Group, response: VoteResponse, context: StepCo
   }
   const { leader } = response;
   if (leader === null || nodeOf(leader) === nodeOf(g.self)) return;
-  if (role.kind === "prospective" && role.upstream === undefined) {
+  if (role.kind === "prospective") {
     // rule hint-resets-no-timer: the hint may be wrong, so keep campaigning until a leader accepts the fetch
-    fetchFrom(g, leader, context);
+    onHint(g, leader, context);
   }
 }
 

@@ -18,6 +18,7 @@ import type { ServerHealth } from "../routing/cluster-view.ts";
 import type { Peers } from "../routing/peers.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup } from "../stream/meta-log.ts";
+import { explainNoSpace } from "../stream/stream-errors.ts";
 import type { Feature } from "../wire/features.ts";
 import { nodesOf } from "./group-status.ts";
 
@@ -133,7 +134,7 @@ export class AdminContext {
       if (error instanceof NotLeaderError) throw notReady(what, "the leader of the cluster has changed", todo);
       if (error instanceof OutcomeUnknownError)
         throw notReady(what, `the outcome of the change is unknown: ${error.message}`, todo);
-      throw error;
+      throw explainNoSpace(error, what, {});
     }
   }
 

@@ -1,7 +1,7 @@
 import type { GroupLog } from "../log/state/types.ts";
 import { isPlaceholder, type NodeCopies, type StreamCopy } from "../peer/copies.ts";
 import type { Group } from "../raft/group.ts";
-import { type NodeId, nodeOf, replicaId } from "../raft/types.ts";
+import { type NodeId, nodeOf, type ReplicaId, replicaId } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
 import { metaGroup } from "../stream/meta-log.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
@@ -52,12 +52,14 @@ function storedCopy(driver: RaftDriver, log: GroupLog, stream: StoredStream | un
   const { term, index, offset: endOffset } = log.durableEnd;
   const added = driver.group(group);
   const isDormant = added?.isDormant === true;
-  if (!isDormant && corruption !== undefined) return stream && corruptCopy(driver, log, stream);
-  const isEmpty = !isDormant && index <= 1;
-  if (isEmpty && generation === 0) return undefined;
   const replica = added?.self ?? replicaId(driver.options.node, driver.options.disk, generation);
   const voters = isDormant ? added.voters : driver.votersOf(log, replica);
-  const isLed = isDormant && voters.length === 1 && voters.includes(replica);
+  const isSoleVoter = voters.every((voter) => voter === replica);
+  // A sole voter is never replaced, so it counts with its whole log. Otherwise a blank copy would seem the best.
+  if (!isDormant && !isSoleVoter && corruption !== undefined) return stream && corruptCopy(driver, log, voters, stream);
+  const isEmpty = !isDormant && index <= 1;
+  if (isEmpty && generation === 0 && corruption === undefined) return undefined;
+  const isLed = isDormant && voters.length === 1 && isSoleVoter;
   // The log grows while it is closed to become the sole voter. That must not void the recovery's decision.
   const chosen = stream?.soleVoter;
   const ownEnd = isEmpty ? 0 : index;
@@ -66,16 +68,18 @@ function storedCopy(driver: RaftDriver, log: GroupLog, stream: StoredStream | un
 }
 
 /**
- * The empty replica that will replace a corrupt log. If a recovery chooses it, the log is rebuilt. A sole voter is never
- * replaced, and a log that is still being opened may not need it: these are placeholders under their own names.
+ * The empty replica that will replace a corrupt log. If a recovery chooses it, the log is rebuilt. A log that is still
+ * being opened may not need that, and is a placeholder under its own name.
  */
-function corruptCopy(driver: RaftDriver, log: GroupLog, { nodes, creation }: StoredStream): StreamCopy {
+function corruptCopy(
+  driver: RaftDriver,
+  { group, generation }: GroupLog,
+  voters: readonly ReplicaId[],
+  { nodes, creation }: StoredStream,
+): StreamCopy {
   const { node, disk } = driver.options;
-  const { group, generation } = log;
-  const self = replicaId(node, disk, generation);
-  const voters = driver.votersOf(log, self);
-  const stays = driver.group(group) !== undefined || voters.every((voter) => voter === self);
-  const replica = stays ? self : replicaId(node, disk, generation + 1);
+  const stays = driver.group(group) !== undefined;
+  const replica = replicaId(node, disk, stays ? generation : generation + 1);
   const endIndex = !stays && nodes.length > 1 && nodes.includes(node) ? 1 : 0;
   return { group, replica, voters, term: 0, endIndex, endOffset: creation.startOffset, isLed: false };
 }

@@ -207,13 +207,13 @@ export class LocalView extends ClusterAdmin implements ClusterView {
       counts[isSystemName(stream.creation.name) ? "systemStreams" : "streams"] += 1;
       if (!driver.hasDormancy || driver.core.group(stream.id) || sweep.lacks(stream)) stored.push(stream);
       const replica = driver.group(stream.id);
-      const closed = replica ? undefined : folder.log(stream.id);
+      const closed = replica?.state ? undefined : folder.log(stream.id);
       if (isResting(replica)) {
         const next = sweep.nextLeader(replica.voters, stream.nodes);
         // The voter on this disk may be the predecessor of a rebuilt or repaired replica.
         const isGone = next === node && !replica.voters.includes(replica.self);
         tally.addResting(stream, replica.voters, isGone ? undefined : next);
-      } else if (closed?.corruption !== undefined && stream.nodes.length > 1) {
+      } else if (closed?.corruption !== undefined && stream.nodes.some((holder) => holder !== node)) {
         // The log would have been rebuilt if the stream had a majority. No other node may have a copy to report that.
         tally.addResting(stream, driver.votersOf(closed, replicaId(node, disk, closed.generation)));
       } else tally.add(stream, driver.core.group(stream.id));
@@ -320,7 +320,8 @@ export class LocalView extends ClusterAdmin implements ClusterView {
         voters: nodesOf(replicas),
         replaced: nodesOf(replicas.filter(isReplaced)),
         ...(id !== metaGroup && { placement: this.#options.streams.catalogue.nodesOf(id) }),
-        ...(copy && (copy.state || copy.isDormant) && { last: copy.state?.log.last ?? copy.last }),
+        ...(copy &&
+          (copy.state || copy.isDormant || copy.log.corruption) && { last: copy.state?.log.last ?? copy.last }),
       };
     });
   }

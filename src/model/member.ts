@@ -35,3 +35,6 @@ export interface MemberList {
 export function mayBeUp({ state }: Pick<Member, "state">): boolean {
   return state === "alive" || state === "suspect";
 }
+
+/** While the voters stay the same, their replica counts may differ by this much, because streams come and go. */
+export const replicasSlack = 32;

@@ -7,7 +7,7 @@
 import type { CatalogueView } from "../catalogue/catalogue.ts";
 import type { MetaChange } from "../catalogue/change.ts";
 import type { Clock } from "../host/clock.ts";
-import { type Member, type MemberList, mayBeUp } from "../model/member.ts";
+import { type Member, type MemberList, mayBeUp, replicasSlack } from "../model/member.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
 import type { Group } from "../raft/group.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
@@ -18,7 +18,6 @@ import type { StoredStream } from "../wire/catalogue.ts";
 import { splitCreation } from "../wire/split-creation.ts";
 import { replicaCount } from "./candidates.ts";
 import { nodesOf } from "./nodes-of.ts";
-import { extraReplicasMax } from "./placer.ts";
 import { evenLeaders, type PlacedGroup, rebalance } from "./rebalance.ts";
 import { ReplicationFactors } from "./replication-factors.ts";
 
@@ -53,8 +52,6 @@ const balanceForMs = 5_000;
 const pausePerStreamMs = 0.5;
 /** Placements are checked at least this often, because the nodes of a stream without a placement change unnoticed. */
 const checkEveryMs = 60_000;
-/** While the voters stay the same, their replica counts may differ by this much, because streams come and go. */
-const replicasSlack = 2 * extraReplicasMax;
 
 /** A check that found all placements in order, and what it depended on. */
 interface Check {
@@ -202,7 +199,7 @@ export class MetaLeader {
       // A restored stream names the disks of the old cluster, so only its own node knows where it is. Once its factor is
       // known, it is placed all the same: that node then moves it to its placement.
       if (stored.isDeleting || (nodes.length === 0 && factor === undefined)) continue;
-      yield { id: stored.id, factor: factor ?? nodes.length, nodes };
+      yield { id: stored.id, factor: factor ?? nodes.length, nodes, isUnplaced: stored.nodes.length === 0 };
     }
   }
 

@@ -11,8 +11,8 @@ import type { StoredStream } from "../wire/catalogue.ts";
 import { diskIdOf } from "./moved-away.ts";
 
 /**
- * The nodes of a stream. A stream created by a standalone node has no placement until it gets a second replica. For
- * such a stream, returns the node of its only voter.
+ * The nodes of a stream. A stream created by a standalone node has no placement until the cluster gets a second voter.
+ * For such a stream, returns the node of its only voter.
  */
 export function nodesOf({ id, nodes, creation }: StoredStream, driver: RaftDriver): readonly NodeId[] {
   if (nodes.length > 0) return nodes;

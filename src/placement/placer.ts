@@ -3,6 +3,7 @@
  * much more than its share of the work or the data.
  * @module
  */
+import { replicasSlack } from "../model/member.ts";
 import type { NodeId } from "../raft/types.ts";
 import { isAlive, lowestRanked } from "./candidates.ts";
 import { type PlaceRequest, place } from "./place.ts";
@@ -11,7 +12,7 @@ import { type PlaceRequest, place } from "./place.ts";
 export const leadsMaxPerMinute = 300;
 const shareMax = 1.5;
 /** For its writers, a node may hold this many replicas more than the emptiest one. */
-export const extraReplicasMax = 16;
+export const extraReplicasMax = replicasSlack / 2;
 
 /** A node takes streams without a lifetime until it leads this many, or `shareMax` times its region's mean. */
 const lastingLeadsMax = 64;

@@ -31,6 +31,8 @@ export interface PlacedGroup {
   readonly factor: number;
   /** The group's nodes, with the preferred leader first. */
   readonly nodes: readonly NodeId[];
+  /** The catalogue doesn't name these nodes yet, because a standalone node has created the group. */
+  readonly isUnplaced?: boolean;
 }
 
 /**
@@ -123,15 +125,19 @@ class Plan {
   }
 
   changes(): readonly PlacedGroup[] {
-    return this.#groups.filter(({ isChanged }) => isChanged).map(({ group, nodes }) => ({ ...group, nodes }));
+    return this.#groups
+      .filter(({ isChanged }) => isChanged)
+      .map(({ group: { id, factor }, nodes }) => ({ id, factor, nodes }));
   }
 
   repair(): void {
     for (const planned of this.#groups) {
       if (this.#changesLeft === 0) return;
-      if (this.#isComplete(planned)) continue;
+      // Without a placement, the other nodes wouldn't notice the loss of the group's only disk.
+      const needsPlacement = planned.group.isUnplaced && this.#cluster.voters.length > 1;
+      if (!needsPlacement && this.#isComplete(planned)) continue;
       const repaired = this.#repaired(planned);
-      if (!sameNodes(repaired, planned.nodes)) this.#set(planned, repaired);
+      if (needsPlacement || !sameNodes(repaired, planned.nodes)) this.#set(planned, repaired);
     }
   }
 

@@ -6,6 +6,7 @@
 import type { CatalogueView } from "../catalogue/catalogue.ts";
 import { kindOf, type MetaChange, requestOf } from "../catalogue/change.ts";
 import type { MetaLog } from "../stream/meta-log.ts";
+import { orDiskFull } from "../stream/stream-errors.ts";
 import type { Requester } from "../stream/types.ts";
 import {
   archiveFeature,
@@ -104,8 +105,8 @@ export class Features {
       if (feature === undefined) continue;
       await nodes.onLeader({ feature, action: use.action, requester }, async () => {
         const archiveClaimId = await row.prepare?.(use);
-        if (!streams.catalogue.uses(feature))
-          await streams.meta.append({ kind: "featureUsed", feature, archiveClaimId });
+        if (streams.catalogue.uses(feature)) return;
+        await orDiskFull(streams.meta.append({ kind: "featureUsed", feature, archiveClaimId }), use.action);
       });
       if (row.isAwaited) await nodes.untilListed(feature);
     }

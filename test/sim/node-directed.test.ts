@@ -10,6 +10,7 @@ import { findingsOf } from "../../src/cluster/diagnosis/findings.ts";
 import type { Shape } from "../../src/sim/node/cluster.ts";
 import { filesOf } from "../../src/sim/node/damage.ts";
 import { copiesOn } from "../../src/sim/node/folders.ts";
+import { incidents } from "../../src/sim/node/incidents.ts";
 import type { Machine } from "../../src/sim/node/machine.ts";
 import { openStage, type Stage } from "../../src/sim/node/run.ts";
 import { simulate } from "../../src/sim/node/simulation.ts";
@@ -127,3 +128,64 @@ directed("a node whose disk fails while it waits for a leader exits", { voters: 
   assert.notEqual(machine.server, server);
   disk.faults = { ...disk.faults, syncFails: 0 };
 });
+
+directed("a change of the cluster says that the leader's disk is full", { voters: 3 }, async (stage) => {
+  const { app, operator, scene } = stage;
+  const { cluster, streams } = app.client.services;
+  await streams.createStream({ name: "s" });
+  const { leader } = (await operator.cure()).cluster;
+  const { stream } = await streams.getStream({ name: "s" });
+  const to = ["a", "b", "c"].find((id) => id !== stream?.replicas?.leader);
+  const { disk } = scene.cluster.machineOf(leader);
+  disk.foreignBytes = disk.space.freeBytes;
+  await scene.world.sleep(1_100);
+  await assert.rejects(cluster.transferLeadership({ what: { case: "stream", value: "s" }, to }), /free space/);
+  disk.foreignBytes = 0;
+});
+
+directed(
+  "the status is never clean while the only copy of a formerly standalone stream is lost",
+  {
+    isStandalone: true,
+    spares: 2,
+  },
+  async (stage) => {
+    const { app, operator, scene } = stage;
+    const { cluster, world } = scene;
+    app.feed("s", { count: 1, replicationFactor: 1 });
+    await Promise.all(scene.loops);
+    while (cluster.voters < 3) await incidents.grow({ ...scene, operator, random: app.random }, "voter");
+    await world.sleep(6_000);
+    const machine = cluster.machineOf("a");
+    await machine.switchOff();
+    operator.wipe(machine);
+    machine.switchOn();
+    await world.sleep(5_000);
+    const findings = findingsOf(present(await operator.commands.status(), "a node answers"), Date.now());
+    assert.match(findings.map(({ what }) => what).join(), /has no leader and can't be appended to: s\b/);
+  },
+);
+
+directed(
+  "the status leads to a repair if a stream's only copy is corrupt, and has to move",
+  {
+    voters: 3,
+  },
+  async (stage) => {
+    const { app, operator, scene } = stage;
+    app.feed("s", { count: 10, replicationFactor: 1, ...large });
+    await Promise.all(scene.loops);
+    // The stream's first voter is now on a disk that no longer exists.
+    await operator.continueAlone();
+    while (scene.cluster.voters < 3) await operator.cure();
+    const { streams, cluster } = app.client.services;
+    const nodeId = (await streams.getStream({ name: "s" })).stream?.replicas?.leader ?? "";
+    const machine = scene.cluster.machineOf(nodeId);
+    // A log whose first batch is corrupt can't be loaded.
+    await corrupt(stage, machine, "s", 0);
+    machine.switchOn();
+    await scene.world.sleep(5_000);
+    await cluster.removeVoter({ nodeId });
+    await operator.cure();
+  },
+);

@@ -371,16 +371,17 @@ const cases: readonly Case[] = [
   },
   {
     name: "a voter without streams",
-    nodes: { c: { holds: 0n } },
+    nodes: { a: { holds: 33n }, c: { holds: 0n } },
+    cluster: { streams: 33n },
     expected: [
-      "warning: Node c holds none of the cluster's 9 streams | " +
+      "warning: Node c holds none of the cluster's 33 streams | " +
         "Check again in a few seconds: streams are moved there automatically",
     ],
   },
   {
-    name: "a voter without streams, in a cluster with few streams",
-    nodes: { c: { holds: 0n } },
-    cluster: { streams: 2n },
+    name: "a voter without streams, in a cluster with too few streams to move any",
+    nodes: { a: { holds: 32n }, c: { holds: 0n } },
+    cluster: { streams: 32n },
     expected: [],
   },
   {

@@ -8,6 +8,7 @@
 import { counted, formatBytes, formatCount, formatDuration } from "../../base/units.ts";
 import { exposureWords } from "../../model/exposure.ts";
 import { streamsMaxHint } from "../../model/limits.ts";
+import { replicasSlack } from "../../model/member.ts";
 import { consumersName, metaName } from "../../model/stream-name.ts";
 import { toExposures } from "../../wire/exposure.ts";
 import {
@@ -457,8 +458,8 @@ function votingObservers(overview: Overview): Finding[] {
 function idle(overview: Overview, server: Server): Finding[] {
   if (!hasMajority(overview)) return [];
   const isIdle = server.isVoter && isUp(overview, server) && server.holds === 0n;
-  const enough = BigInt(overview.cluster.voters.length);
-  if (!isIdle || overview.cluster.streamsUnknown || overview.cluster.streams < enough || enough === 1n) return [];
+  const isUneven = overview.servers.some((one) => one.isVoter && isUp(overview, one) && one.holds > replicasSlack);
+  if (!isIdle || overview.cluster.streamsUnknown || !isUneven) return [];
   const what = `Node ${server.id} holds none of the cluster's ${overview.cluster.streams} streams`;
   return [warning(what, "Check again in a few seconds: streams are moved there automatically")];
 }

@@ -3,6 +3,7 @@
  * @module
  */
 import { ConnectError } from "@connectrpc/connect";
+import { ownerKey } from "../../archive/owner.ts";
 import { isBackupFailure } from "../../backup/backup-error.ts";
 import { chooseBackup } from "../../backup/choice.ts";
 import { restoreFolder } from "../../backup/restore-folder.ts";
@@ -26,6 +27,8 @@ const statusMaxMs = 4_000;
 const commandMaxMs = 60_000;
 
 export class Commands {
+  /** A repair has said so, and how to adopt the archive all the same. */
+  isArchiveIdLost = false;
   readonly #scene: Scene;
   readonly #random: SimRandom;
   /** The node that has answered last. */
@@ -127,6 +130,7 @@ export class Commands {
     }
     const print = async (lines: readonly string[]) => {
       for (const one of lines) world.trace?.(`    ${one}`);
+      this.isArchiveIdLost ||= lines.some((one) => one.includes(`remove the object ${ownerKey}`));
     };
     await this.#repeatIfKilled(machine, line, {
       prepare: async () => {

@@ -5,6 +5,7 @@
  * @module
  */
 import { createClient } from "@connectrpc/connect";
+import { ownerKey } from "../../archive/owner.ts";
 import { type Finding, findingsOf } from "../../cluster/diagnosis/findings.ts";
 import type { Overview } from "../../cluster/diagnosis/overview.ts";
 import { ArchiveService } from "../../wire/gen/tailrace/v1/archive_pb.ts";
@@ -148,7 +149,7 @@ export class Operator {
 
   /** Takes one step. Returns false to go on waiting. */
   async #act(overview: Overview | undefined, findings: readonly Finding[], waitedMs: number, quietMs: number) {
-    const { cluster, ledger } = this.#scene;
+    const { cluster, ledger, world } = this.#scene;
     const { commands } = this;
     const advice = (pattern: RegExp) =>
       findings.map(({ what, todo }) => pattern.exec(`${what}. ${todo}`)).find(Boolean);
@@ -174,9 +175,17 @@ export class Operator {
     if (added) this.#scene.provoke();
     if (added)
       await commands.call(`cluster add ${added}`, ({ cluster }, to) => cluster.addVoter({ nodeId: added }, to));
-    if (advice(/"tailrace archive adopt/)) {
-      await commands.call("archive adopt --accept-loss", (_, options, url) =>
-        createClient(ArchiveService, cluster.transportTo(url)).adoptArchive({ acceptLoss: true }, options),
+    if (commands.isArchiveIdLost && advice(/the archive of another cluster/)) {
+      await cluster.archive
+        .clientOf(world.app)
+        .remove(ownerKey)
+        .catch(() => {});
+    }
+    const [adoption, flag = ""] = advice(/"tailrace archive adopt( --force)?/) ?? [];
+    if (adoption) {
+      const request = { acceptLoss: true, force: flag !== "" };
+      await commands.call(`archive adopt${flag} --accept-loss`, (_, options, url) =>
+        createClient(ArchiveService, cluster.transportTo(url)).adoptArchive(request, options),
       );
     }
     for (const machine of this.gone) await this.#remove(machine);

@@ -12,6 +12,7 @@ import {
   type BootstrapMessage,
   type BootstrapOptions,
   type Proposal,
+  type BootstrapState,
 } from "./bootstrap.ts";
 import type { BootstrapFile } from "./bootstrap-file.ts";
 
@@ -41,10 +42,13 @@ export class BootstrapDriver {
   constructor(options: BootstrapDriverOptions) {
     const { self, file, random, newClusterId, levelOf, clock } = options;
     const expect = options.expect === 0 ? Number.POSITIVE_INFINITY : options.expect;
-    const ineligible = whyIneligible(options);
+    // A repair that replaces the disk id keeps the file. The former disk's promise doesn't bind the new one.
+    const { accepted, refused } = file.agreement;
+    const state = { accepted: accepted?.replicas.includes(self) ? accepted : undefined, refused };
+    const ineligible = whyIneligible(options, state);
     this.#options = options;
     this.#core = new Bootstrap(
-      { self, expect, ineligible, state: file.agreement, random, newClusterId, levelOf },
+      { self, expect, ineligible, state, random, newClusterId, levelOf },
       clock.monotonicMs(),
     );
     this.#step({ kind: "tick" });
@@ -127,8 +131,8 @@ export class BootstrapDriver {
   }
 }
 
-function whyIneligible({ clusterId, expect, file }: BootstrapDriverOptions): string | undefined {
+function whyIneligible({ clusterId, expect }: BootstrapDriverOptions, { accepted }: BootstrapState): string | undefined {
   if (clusterId !== undefined) return `it belongs to cluster ${clusterId}`;
   // A proposal that was accepted before a restart still binds the node.
-  return expect === 0 && !file.agreement.accepted ? "its node only joins existing clusters" : undefined;
+  return expect === 0 && !accepted ? "its node only joins existing clusters" : undefined;
 }

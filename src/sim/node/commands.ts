@@ -6,7 +6,9 @@ import { ConnectError } from "@connectrpc/connect";
 import { ownerKey } from "../../archive/owner.ts";
 import { isBackupFailure } from "../../backup/backup-error.ts";
 import { chooseBackup } from "../../backup/choice.ts";
+import { expiryWarnings } from "../../backup/expiry.ts";
 import { restoreFolder } from "../../backup/restore-folder.ts";
+import { findArchive, strandedWarnings } from "../../backup/stranded.ts";
 import { isRefused } from "../../base/http2-errors.ts";
 import { type NodeClient, toRequestError } from "../../client/index.ts";
 import { assemble, namesMax, type Overview, type StatusResponse } from "../../cluster/diagnosis/overview.ts";
@@ -20,6 +22,7 @@ import { type RecoveredStream, ServerState } from "../../wire/gen/tailrace/v1/cl
 import type { SimRandom } from "../random.ts";
 import { readOnlyDisk } from "../read-only-disk.ts";
 import type { Scene } from "./app.ts";
+import { checkBackup, noTally } from "./backup-check.ts";
 import { type Copy, copiesOn, repairPlanOf } from "./folders.ts";
 import { dataFolder, type Machine } from "./machine.ts";
 
@@ -151,25 +154,29 @@ export class Commands {
   async restore(machine: Machine): Promise<void> {
     const { cluster, ledger, world } = this.#scene;
     const notify = (message: string) => world.trace?.(`    ${message}`);
-    const backup = [...ledger.backups.keys()].at(-1) ?? "";
-    const beginMs = ledger.backups.get(backup) ?? 0;
+    const part = this.#random.pick(["largest", "first", "last"] as const);
     await this.#repeatIfKilled(machine, `$ restore on ${machine.name}`, {
-      prepare: async () =>
-        ledger.announceAll((_, { firstSeenAtMs }) => (firstSeenAtMs < beginMs ? Number.POSITIVE_INFINITY : 0)),
       run: async (host) => {
         // The killed run was complete.
         if (machine.hasData) return;
         const store = cluster.archive.clientOf(host.clock);
-        const manifest = await chooseBackup(store, { backup }, notify);
-        const source = { store, manifest, acceptLoss: false, retention: true, lifetimes: true, notify };
-        const tally = { bytes: 0, add() {} };
+        const chosen = await chooseBackup(store, {}, notify);
+        const archive = await findArchive(store, chosen, undefined, () => store);
+        const manifest = { ...chosen, archiveId: chosen.archiveId ?? archive?.archiveId };
+        // A backup that its command has not reported as complete may be the newest.
+        const beginMs = ledger.backups.get(manifest.name) ?? [...ledger.backups.values()].at(-1) ?? 0;
+        ledger.announceAll((_, { firstSeenAtMs }) => (firstSeenAtMs < beginMs ? Number.POSITIVE_INFINITY : 0));
+        const damaged = await checkBackup(store, manifest, part, notify);
+        for (const { name, lost: [first] = [] } of damaged) if (first) ledger.announce(name, first.firstOffset ?? 0);
+        const acceptLoss = damaged.length > 0;
+        const source = { store, manifest, acceptLoss, part, retention: true, lifetimes: true, notify };
         const { nodeId } = machine;
-        await restoreFolder(
-          host,
-          dataFolder,
-          { ...source, part: "largest" },
-          { nodeId, withProgress: (work) => work(tally) },
-        );
+        const restored = await restoreFolder(host, dataFolder, source, {
+          nodeId,
+          withProgress: (work) => work(noTally),
+        });
+        const stranded = archive ? await strandedWarnings(store, restored.manifest) : [];
+        for (const warning of [...expiryWarnings(restored.expiring), ...stranded]) notify(warning);
       },
     });
     world.count("a backup was restored");
@@ -178,11 +185,11 @@ export class Commands {
   async #repeatIfKilled(
     machine: Machine,
     line: string,
-    { prepare, run }: { prepare(): Promise<void>; run(host: NodeHost): Promise<void> },
+    { prepare, run }: { prepare?(): Promise<void>; run(host: NodeHost): Promise<void> },
   ): Promise<void> {
     const { world } = this.#scene;
     for (let tries = 1; ; tries++, await world.sleep(500)) {
-      await prepare();
+      await prepare?.();
       const killAfterMs = this.#random.chance(0.4) ? this.#random.skewed(5, 200) : undefined;
       const outcome = await machine.command(run, killAfterMs).catch((error: unknown) => {
         const isPassing = error instanceof DiskError || error instanceof NoSpaceError || isBackupFailure(error);

@@ -20,7 +20,7 @@ interface Incident extends Scene {
 
 const firstScrubMs = 7_000;
 
-export const incidents = { wipe, corrupt, grow, shrink, swap, copy, snapshot, oldDisk, disaster };
+export const incidents = { wipe, corrupt, grow, shrink, migrate, swap, copy, snapshot, oldDisk, disaster };
 
 export type IncidentKind = keyof typeof incidents;
 
@@ -142,31 +142,50 @@ async function grow(
   await operator.cure();
 }
 
-/** Removes a voter, and stops it when the status shows that it holds no stream. */
+/** Removes a voter. It is added again, or stopped when the status shows that it holds no stream. */
 async function shrink(incident: Incident): Promise<void> {
   const { cluster, operator, random, world } = incident;
+  const [nodeId] = random.shuffled((await operator.cure()).cluster.voters);
+  if (nodeId === undefined || !(await drain(incident, nodeId))) return;
+  if (random.chance(0.4)) return await addVoter(incident, nodeId);
+  const machine = cluster.machineOf(nodeId);
+  world.tell(`${machine.name} is switched off for good`);
+  await machine.switchOff();
+  cluster.members.delete(machine);
+  operator.lost.add(nodeId);
+}
+
+/** The cluster moves from its first host to others, and back again. */
+async function migrate(incident: Incident): Promise<void> {
+  const { cluster, operator, world } = incident;
+  const [{ nodeId } = { nodeId: "" }] = cluster.running;
+  await grow(incident, "voter");
+  if (!(await drain(incident, nodeId))) return;
+  // The node deletes its copies meanwhile.
+  await world.sleep(7_000);
+  await addVoter(incident, nodeId);
+  for (const other of (await operator.cure()).cluster.voters) if (other !== nodeId) await drain(incident, other);
+}
+
+/** Takes a node's vote. Returns whether its streams have moved to other nodes. */
+async function drain(incident: Incident, nodeId: string): Promise<boolean> {
+  const { cluster, operator, world } = incident;
   const { voters } = (await operator.cure()).cluster;
-  const [nodeId] = random.shuffled(voters);
-  if (nodeId === undefined || voters.length < 2) return;
+  if (voters.length < 2 || !voters.includes(nodeId)) return false;
   const { commands } = operator;
   cluster.voters = voters.length - 1;
   incident.provoke();
   await commands.call(`cluster remove ${nodeId}`, (client, options) => client.cluster.removeVoter({ nodeId }, options));
   for (const endMs = world.nowMs + 120_000; ; await world.sleep(1_000)) {
     const server = (await operator.cure()).servers.find(({ id }) => id === nodeId);
-    if (server?.isVoter && !server.isRemoved) return;
-    if (server?.holds === 0n && !server.isVoter) break;
+    if (server?.isVoter && !server.isRemoved) return false;
+    if (server?.holds === 0n && !server.isVoter) return true;
     if (world.nowMs > endMs) throw new Error(`a removed node keeps its streams\n  ${nodeId} holds ${server?.holds}`);
   }
-  const machine = cluster.machineOf(nodeId);
-  if (random.chance(0.4)) {
-    await commands.call(`cluster add ${nodeId}`, (client, options) => client.cluster.addVoter({ nodeId }, options));
-    return;
-  }
-  world.tell(`${machine.name} is switched off for good`);
-  await machine.switchOff();
-  cluster.members.delete(machine);
-  operator.lost.add(nodeId);
+}
+
+async function addVoter({ operator: { commands } }: Incident, nodeId: string): Promise<void> {
+  await commands.call(`cluster add ${nodeId}`, (client, options) => client.cluster.addVoter({ nodeId }, options));
 }
 
 /** Two nodes move to each other's machines, with their folders. */

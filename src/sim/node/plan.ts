@@ -52,7 +52,11 @@ export function drawPlan(seed: number, known: readonly string[], nodes?: number)
     if (!random.chance(incidentShare)) return { kind: "fault", fault: random.pick([first, ...others]), pauseMs };
     if (workloads.includes("backups") && random.chance(0.4)) return { kind: "incident", incident: "disaster", pauseMs };
     const isOfSoleVoter = size === 1 && number === 0 && random.chance(0.6);
-    return { kind: "incident", incident: random.pick(isOfSoleVoter ? ["snapshot", "grow"] : incidentKinds), pauseMs };
+    return {
+      kind: "incident",
+      incident: random.pick(isOfSoleVoter ? ["snapshot", "grow", "migrate"] : incidentKinds),
+      pauseMs,
+    };
   });
   return { shape, hasFewReplicas: random.chance(0.5), workloads, steps, provoked: [first, ...others] };
 }

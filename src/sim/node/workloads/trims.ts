@@ -6,10 +6,13 @@ export default {
     const { client, random } = app;
     const large = { count: 40, paddingMin: 100_000, paddingMax: 200_000, segmentMaxBytes: 1 << 20 };
     const trimmed = app.feed("trimmed", random.chance(0.7) ? large : {});
+    // A later trim would hide the loss of an earlier one.
+    let trimsLeft = random.pick([1, 2, Number.POSITIVE_INFINITY]);
     app.repeat(5_000, async () => {
       const { losses, trim } = trimmed;
       const end = Math.max(0, ...[...trimmed.promised()].map(({ offset }) => offset + 1));
-      const offset = random.between(0, Math.floor(0.8 * end));
+      if (end < 12 || trimsLeft-- <= 0) return;
+      const offset = random.between(Math.floor(0.4 * end), Math.floor(0.8 * end));
       trim.requested = Math.max(trim.requested, offset);
       await client.stream("trimmed").trim(offset);
       if (trimmed.losses === losses) trim.acknowledged = Math.max(trim.acknowledged, offset);

@@ -11,8 +11,8 @@ import {
   type BootstrapInput,
   type BootstrapMessage,
   type BootstrapOptions,
-  type Proposal,
   type BootstrapState,
+  type Proposal,
 } from "./bootstrap.ts";
 import type { BootstrapFile } from "./bootstrap-file.ts";
 
@@ -47,10 +47,7 @@ export class BootstrapDriver {
     const state = { accepted: accepted?.replicas.includes(self) ? accepted : undefined, refused };
     const ineligible = whyIneligible(options, state);
     this.#options = options;
-    this.#core = new Bootstrap(
-      { self, expect, ineligible, state, random, newClusterId, levelOf },
-      clock.monotonicMs(),
-    );
+    this.#core = new Bootstrap({ self, expect, ineligible, state, random, newClusterId, levelOf }, clock.monotonicMs());
     this.#step({ kind: "tick" });
   }
 
@@ -131,7 +128,10 @@ export class BootstrapDriver {
   }
 }
 
-function whyIneligible({ clusterId, expect }: BootstrapDriverOptions, { accepted }: BootstrapState): string | undefined {
+function whyIneligible(
+  { clusterId, expect }: BootstrapDriverOptions,
+  { accepted }: BootstrapState,
+): string | undefined {
   if (clusterId !== undefined) return `it belongs to cluster ${clusterId}`;
   // A proposal that was accepted before a restart still binds the node.
   return expect === 0 && !accepted ? "its node only joins existing clusters" : undefined;

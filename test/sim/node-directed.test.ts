@@ -190,14 +190,18 @@ directed(
   },
 );
 
-directed("a founder that has continued alone copies a corrupt catalogue from its new cluster", {
-  voters: 3,
-}, async (stage) => {
-  const { operator, scene } = stage;
-  await operator.continueAlone();
-  while (scene.cluster.voters < 3) await operator.cure();
-  const machine = scene.cluster.machineOf("a");
-  // Only the first batch has the cluster's id.
-  await corrupt(stage, machine, "_meta", 0);
-  machine.switchOn();
-});
+directed(
+  "a founder that has continued alone copies a corrupt catalogue from its new cluster",
+  {
+    voters: 3,
+  },
+  async (stage) => {
+    const { operator, scene } = stage;
+    await operator.continueAlone();
+    while (scene.cluster.voters < 3) await operator.cure();
+    const machine = scene.cluster.machineOf("a");
+    // Only the first batch has the cluster's id.
+    await corrupt(stage, machine, "_meta", 0);
+    machine.switchOn();
+  },
+);

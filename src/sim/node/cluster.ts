@@ -19,6 +19,8 @@ import type { World } from "./world.ts";
 /** All addresses are local, so a socket that escaped the simulation would reach no other machine. */
 export const appAddress = "127.0.2.1";
 
+export const archive = { location: "s3://bucket/archive", sweepIntervalMs: 10_000 };
+
 export interface Shape {
   /** The nodes at the start. */
   readonly voters: number;
@@ -65,7 +67,9 @@ export class Cluster implements Site {
       relocateMaxBytes: random.pick([256, 4096]),
       arenaBytes: 0,
     };
-    this.#options = { log, retentionIntervalMs: 2_000, limits: { streamsMax: 200 }, ...options };
+    const usual = { log, retentionIntervalMs: 2_000, limits: { streamsMax: 200 } };
+    // An archive changes how replicas find the start of a stream, even if no stream uses it.
+    this.#options = { ...usual, ...(random.chance(0.3) && { archive }), ...options };
     const { voters, observers, spares } = shape;
     this.machines = Array.from({ length: voters + observers + spares }, (_, at) => {
       const machine = new Machine(this, String.fromCharCode(97 + at), `127.0.1.${at + 1}`);

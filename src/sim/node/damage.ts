@@ -38,7 +38,9 @@ export function damage(machine: Machine, files: readonly SeenFile[], random: Sim
       return `the files in ${path.slice(0, path.lastIndexOf("/"))} vanish`;
     }
     // Early damage undoes the most changes of voters and settings.
-    const at = random.chance(0.4) ? random.skewed(Math.min(100, usedBytes), usedBytes) - 1 : random.between(0, usedBytes - 1);
+    const at = random.chance(0.4)
+      ? random.skewed(Math.min(100, usedBytes), usedBytes) - 1
+      : random.between(0, usedBytes - 1);
     const [now, around] = [node.contentOnDisk(), [Math.max(at - 16, 0), at + 16] as const];
     if (Buffer.compare(now.subarray(...around), content.subarray(...around)) !== 0) continue;
     node.corrupt(at, Uint8Array.of((now[at] ?? 0) ^ (1 << random.between(0, 7))));

@@ -1,9 +1,10 @@
 /** Streams whose older records are only in the archive. One of them is trimmed, so that the sweep deletes objects. */
 import { text } from "../../../client/index.ts";
 import type { Workload } from "../app.ts";
+import { archive } from "../cluster.ts";
 
 export default {
-  options: { archive: { location: "s3://bucket/archive", sweepIntervalMs: 10_000 } },
+  options: { archive },
   start(app) {
     const { client, random } = app;
     const settings = { localRetentionAgeMs: random.pick([1_000, 4_000]) };

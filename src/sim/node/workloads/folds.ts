@@ -26,7 +26,10 @@ export default {
       });
     }
     return async () => {
-      const { branches } = edits.final;
+      const { start, branches } = edits.final;
+      // A restore of a damaged backup may announce the loss of the first records, and with them of their snapshot.
+      const isStartLost = [...edits.entries.values()].some(({ mayBeLostFrom }) => mayBeLostFrom < start);
+      if (isStartLost && !(await app.attempt(() => fold(app.client)))) return;
       await app.eventually("a stream can't be folded", async () => {
         edits.trim.acknowledged = 0;
         edits.check({ start: 0, values: (await fold(app.client)).state, branches });

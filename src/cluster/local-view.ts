@@ -213,7 +213,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
         // The voter on this disk may be the predecessor of a rebuilt or repaired replica.
         const isGone = next === node && !replica.voters.includes(replica.self);
         tally.addResting(stream, replica.voters, isGone ? undefined : next);
-      } else if (closed?.corruption !== undefined && stream.nodes.some((holder) => holder !== node)) {
+      } else if (closed?.corruption !== undefined) {
         // The log would have been rebuilt if the stream had a majority. No other node may have a copy to report that.
         tally.addResting(stream, driver.votersOf(closed, replicaId(node, disk, closed.generation)));
       } else tally.add(stream, driver.core.group(stream.id));

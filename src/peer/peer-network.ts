@@ -67,6 +67,11 @@ export class PeerNetwork implements PeerNet {
     this.#peers.clear();
   }
 
+  /** Closes the connections to former addresses. Another node may answer there, and keep a session alive. */
+  followMoves(): void {
+    for (const node of [...this.#peers.keys()]) this.#reach(node);
+  }
+
   open(to: NodeId, hello: Hello): void {
     this.#followerSessions.get(to)?.end();
     const driver = this.#driver();

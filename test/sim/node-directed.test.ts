@@ -7,10 +7,11 @@ import { LogSource } from "../../src/backup/log-source.ts";
 import { present } from "../../src/base/assert.ts";
 import { text } from "../../src/client/index.ts";
 import { findingsOf } from "../../src/cluster/diagnosis/findings.ts";
-import type { Shape } from "../../src/sim/node/cluster.ts";
+import { appAddress, type Shape } from "../../src/sim/node/cluster.ts";
 import { filesOf } from "../../src/sim/node/damage.ts";
 import { copiesOn } from "../../src/sim/node/folders.ts";
-import { incidents } from "../../src/sim/node/incidents.ts";
+import { incidents, swapDisks } from "../../src/sim/node/incidents.ts";
+import { lossBeyondPreview } from "../../src/sim/node/ledger.ts";
 import type { Machine } from "../../src/sim/node/machine.ts";
 import { openStage, type Stage } from "../../src/sim/node/run.ts";
 import { simulate } from "../../src/sim/node/simulation.ts";
@@ -19,7 +20,8 @@ import { World } from "../../src/sim/node/world.ts";
 /** So large that each record goes to a segment. */
 const large = { paddingMin: 20_000, paddingMax: 20_000 };
 
-function directed(name: string, shape: Partial<Shape>, steps: (stage: Stage) => Promise<void>): void {
+/** @param failure The start of the message with which the run must fail. */
+function directed(name: string, shape: Partial<Shape>, steps: (stage: Stage) => Promise<void>, failure?: string): void {
   test(name, { timeout: 120_000 }, async () => {
     const world = new World(1);
     const whole = { voters: 1, observers: 0, spares: 0, isStandalone: false, ...shape };
@@ -28,7 +30,8 @@ function directed(name: string, shape: Partial<Shape>, steps: (stage: Stage) => 
       await steps(stage);
       await stage.finish();
     });
-    assert.ifError(world.failure);
+    if (failure === undefined) assert.ifError(world.failure);
+    else assert.equal(world.failure?.message.split("\n", 1)[0], failure);
   });
 }
 
@@ -204,4 +207,77 @@ directed(
     await corrupt(stage, machine, "_meta", 0);
     machine.switchOn();
   },
+);
+
+directed(
+  "a node without a vote follows the only voter after they have swapped addresses",
+  {
+    observers: 2,
+  },
+  async (stage) => {
+    const { app, scene } = stage;
+    const { cluster, world } = scene;
+    app.feed("s");
+    const [voter, observer] = [cluster.machineOf("a"), cluster.machineOf("c")];
+    await swapDisks(world, voter, observer);
+    // The third node tells the observer the voter's old address, which is now its own.
+    voter.switchOn();
+    await world.sleep(3_000);
+    observer.switchOn();
+  },
+);
+
+directed(
+  "the status leads to a repair if the only voter is corrupt, and a former one is shorter",
+  {
+    voters: 2,
+  },
+  async (stage) => {
+    const { app, operator, scene } = stage;
+    const { cluster, world } = scene;
+    app.feed("s", { count: 10, replicationFactor: 1, ...large });
+    await Promise.all(scene.loops);
+    await operator.continueAlone();
+    while (cluster.voters < 2) await operator.cure();
+    const leaderOf = async () => (await app.client.services.streams.getStream({ name: "s" })).stream?.replicas?.leader;
+    const former = cluster.machineOf((await leaderOf()) ?? "");
+    const holder = cluster.machineOf(former.nodeId === "a" ? "b" : "a");
+    await app.client.services.cluster.removeVoter({ nodeId: former.nodeId });
+    // The stream moves, and the former voter keeps its copy for a little longer.
+    await world.sleep(3_000);
+    await former.switchOff();
+    await Promise.all([corrupt(stage, former, "s", 0.5), corrupt(stage, holder, "s", 0)]);
+    await operator.commands.repair(former);
+    for (const machine of [former, holder]) machine.switchOn();
+  },
+);
+
+// `--accept-loss` isn't bound to the preview. Only its answer shows a larger loss, and that answer can be lost.
+directed(
+  "expected to fail: a recovery loses no more than its preview has shown",
+  { voters: 3 },
+  async (stage) => {
+    const { app, operator, scene } = stage;
+    const { cluster, world } = scene;
+    const { commands } = operator;
+    const shorten = async (share: number) => {
+      for (const machine of cluster.running) {
+        await corrupt(stage, machine, "s", share);
+        await commands.repair(machine);
+      }
+      for (const machine of cluster.members) machine.switchOn();
+      await world.sleep(8_000);
+    };
+    app.feed("s", { count: 10, ...large });
+    await Promise.all(scene.loops);
+    await shorten(0.8);
+    const previewed = present(await commands.preview([]), "the preview succeeds");
+    await shorten(0.5);
+    const recovery = commands.recover([], previewed);
+    await world.sleep(100);
+    while (await Promise.race([recovery, world.sleep(10).then(() => true)]))
+      cluster.network.reset(appAddress, app.random);
+    await world.sleep(5_000);
+  },
+  lossBeyondPreview,
 );

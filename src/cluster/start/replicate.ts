@@ -73,6 +73,10 @@ export async function startReplication(joined: Joined): Promise<Replicating> {
     () => driver,
   );
   disposal.defer("peers", () => network.close());
+  disposal.defer(
+    "peers",
+    membership.onChange(() => network.followMoves()),
+  );
   const driver: RaftDriver = new RaftDriver({
     node,
     disk: hexOf(folder.diskId),

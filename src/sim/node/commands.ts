@@ -108,6 +108,10 @@ export class Commands {
     const response = await this.call(line, (client, options) => client.cluster.recoverStreams(request, options));
     const { streams = [] } = response ?? {};
     this.#print(streams);
+    for (const { stream } of response ? [] : previewed) {
+      const tracked = ledger.streams.get(stream);
+      if (tracked) tracked.hasUnansweredRecovery = true;
+    }
     announce(previewed);
     announce(streams);
     if (streams.some(({ recovered }) => recovered)) world.count("a stream was recovered");

@@ -12,6 +12,7 @@ import { namesOf } from "./faults.ts";
 import { copiesOn } from "./folders.ts";
 import type { Machine } from "./machine.ts";
 import type { Operator } from "./operator.ts";
+import type { World } from "./world.ts";
 
 interface Incident extends Scene {
   readonly operator: Operator;
@@ -192,14 +193,18 @@ async function addVoter({ operator: { commands } }: Incident, nodeId: string): P
 async function swap(incident: Incident): Promise<void> {
   const [one, other] = incident.random.shuffled(incident.cluster.running);
   if (one === undefined || other === undefined) return;
+  await swapDisks(incident.world, one, other);
+  await startInAnyOrder(incident, [one, other]);
+}
+
+export async function swapDisks(world: World, one: Machine, other: Machine): Promise<void> {
   await Promise.all([one.switchOff(), other.switchOff()]);
-  incident.world.tell(`${one.name} and ${other.name} swap their disks`);
+  world.tell(`${one.name} and ${other.name} swap their disks`);
   for (const machine of [one, other]) machine.cutPower();
   const [first, second] = [one.disk.image(), other.disk.image()];
   one.insertDisk(second);
   other.insertDisk(first);
   [one.nodeId, other.nodeId, one.role, other.role] = [other.nodeId, one.nodeId, other.role, one.role];
-  await startInAnyOrder(incident, [one, other]);
 }
 
 /** A node is started by mistake on the copy of a running node's disk. It must stay out. */

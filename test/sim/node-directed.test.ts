@@ -138,7 +138,7 @@ directed("a change of the cluster says that the leader's disk is full", { voters
   await streams.createStream({ name: "s" });
   const { leader } = (await operator.cure()).cluster;
   const { stream } = await streams.getStream({ name: "s" });
-  const to = ["a", "b", "c"].find((id) => id !== stream?.replicas?.leader);
+  const to = stream?.replicas?.leader === "a" ? "b" : "a";
   const { disk } = scene.cluster.machineOf(leader);
   disk.foreignBytes = disk.space.freeBytes;
   await scene.world.sleep(1_100);

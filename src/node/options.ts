@@ -2,9 +2,11 @@
  * The options and the result of `createNode`.
  * @module
  */
+
 import type { Hono } from "hono";
 import type { Logger } from "pino";
 import type { JwtSettings } from "../access/jwt.ts";
+import type { ArchiveContext } from "../archive/live/context.ts";
 import type { TlsOptions } from "../base/tls-options.ts";
 import type { LogOptions } from "../log/state/settings.ts";
 import type { ClusterOptions } from "../model/cluster-options.ts";
@@ -96,6 +98,8 @@ export interface ArchiveOptions {
   readonly cacheBytes?: number | undefined;
   /** Deleted records leave the archive after one or two of these intervals. Default: one day. */
   readonly sweepIntervalMs?: number | undefined;
+  /** The sizes of the objects. @internal */
+  readonly sizes?: ArchiveContext["sizes"] | undefined;
 }
 
 /** A running node. */

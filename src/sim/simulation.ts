@@ -31,7 +31,6 @@ export const simulationNames = [
   "catalogue",
   "lifecycle",
   "archive",
-  "snapshots",
   "routing",
   "gossip",
 ] as const;

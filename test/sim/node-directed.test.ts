@@ -36,13 +36,14 @@ function directed(name: string, shape: Partial<Shape>, steps: (stage: Stage) => 
 }
 
 /** Stops a node, and flips a bit at a share of a stream's first segment. */
-async function corrupt({ operator }: Stage, machine: Machine, name: string, share: number): Promise<void> {
+async function corrupt({ operator, scene }: Stage, machine: Machine, name: string, share: number): Promise<void> {
   await machine.switchOff();
   const { id } = present((await copiesOn(machine)).get(name), "the node has the stream");
   const { node, content } = present(filesOf(machine, id)[0], "the stream has a segment");
   const at = Math.floor(share * content.length) + 20;
   node.corrupt(at, Uint8Array.of((content[at] ?? 0) ^ 1));
   operator.damaged.add(machine);
+  scene.ledger.hasDamage = true;
 }
 
 for (const [what, share] of [

@@ -31,7 +31,7 @@ export interface NodeArchiveOptions extends Pick<ArchiveContext, "store" | "cloc
   readonly sweepIntervalMs: number;
   /** Called when an activity begins to fail, at most once a minute while it does, and with undefined when it recovers. */
   readonly notify: (activity: Activity, problem: string | undefined) => void;
-  readonly sizes?: ArchiveContext["sizes"];
+  readonly sizes?: ArchiveContext["sizes"] | undefined;
 }
 
 /** The last error of an activity that has not succeeded since. */

@@ -49,7 +49,7 @@ const faultsMs = 15_000;
 /** The local retention, a segment that completes it, the active one, and one with only lists. */
 const localSegmentsMax = 5;
 
-export const archiveScenario: Omit<Scenario, "play"> = {
+const archiveScenario: Omit<Scenario, "play"> = {
   network: flakyNetwork,
   founder: (nodeCount, random) => founder(nodeCount, [], random.fork()),
   retentionIntervalMs: 500,

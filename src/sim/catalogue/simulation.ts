@@ -3,7 +3,6 @@ import type { Simulation } from "../simulation.ts";
 import { archiveEvents, runArchive } from "./archive.ts";
 import { lifecycleEvents, runLifecycle } from "./lifecycle.ts";
 import { events, runCatalogue } from "./run.ts";
-import { runSnapshots, snapshotEvents } from "./snapshots.ts";
 import type { Episodes } from "./world.ts";
 
 /** The catalogue of a cluster, and the logs that nodes create and remove for it. */
@@ -35,12 +34,4 @@ export const archiveSimulation: Simulation<Episodes, never> = {
   name: "archive",
   run: runArchive,
   expectedEvents: Object.values(archiveEvents),
-};
-
-/** Streams whose clients save snapshots, load them and trim. */
-export const snapshotSimulation: Simulation<Episodes, never> = {
-  ...catalogueSimulation,
-  name: "snapshots",
-  run: runSnapshots,
-  expectedEvents: Object.values(snapshotEvents),
 };

@@ -3,6 +3,7 @@
  * @module
  */
 import { Code, ConnectError } from "@connectrpc/connect";
+import { present } from "../../base/assert.ts";
 import { RequestError, type StreamOptions, type Tailrace, text, toRequestError } from "../../client/index.ts";
 import type { NodeOptions } from "../../node/options.ts";
 import type { SimRandom } from "../random.ts";
@@ -118,6 +119,12 @@ export class App {
     run().catch(this.world.fail);
   }
 
+  /** Calls one of the members, without the client's retries. */
+  atAnyNode<T>(call: (client: Tailrace) => Promise<T>): Promise<T> {
+    const [machine] = this.random.shuffled([...this.cluster.members]);
+    return this.cluster.through(present(machine, "the cluster has a member").url, call);
+  }
+
   /** Returns whether `work` succeeded. */
   attempt(work: () => Promise<unknown>): Promise<boolean> {
     return work().then(
@@ -134,6 +141,9 @@ export class App {
     this.world.count(`a request failed: ${reason ?? error.kind}`);
     this.world.trace?.(`    a request fails: ${message}`);
     if (code === Code.Internal && detail) throw new Error(`a node reports an internal error\n  ${message}`);
+    if (reason === "DAMAGED" && !this.ledger.hasDamage && this.ledger.losses === 0) {
+      throw new Error(`a node reports damage that nothing has caused\n  ${message}`);
+    }
     if ((reason === "HISTORY_CHANGED" || reason === "PAST_END") && this.ledger.losses === 0) {
       throw new Error(`a reader is told of a loss that no command has announced\n  ${message}`);
     }

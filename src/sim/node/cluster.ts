@@ -19,7 +19,12 @@ import type { World } from "./world.ts";
 /** All addresses are local, so a socket that escaped the simulation would reach no other machine. */
 export const appAddress = "127.0.2.1";
 
-export const archive = { location: "s3://bucket/archive", sweepIntervalMs: 10_000 };
+/** Small sizes make a short run archive its streams, in several pieces and pages. */
+export const archive = {
+  location: "s3://bucket/archive",
+  sweepIntervalMs: 10_000,
+  sizes: { pieceBytes: 700, pageEntries: 3, sealedMinBytes: 1_200 },
+};
 
 export interface Shape {
   /** The nodes at the start. */

@@ -103,13 +103,13 @@ export const faults = {
 
 export type FaultKind = keyof typeof faults;
 
-export async function injectFault(cluster: Cluster, kind: FaultKind, random: SimRandom): Promise<void> {
+export async function injectFault(cluster: Cluster, kind: FaultKind, random: SimRandom, minMs = 0): Promise<void> {
   const { world } = cluster;
   const machines = random.shuffled(cluster.running);
   const [victim] = machines;
   if (victim === undefined || cluster.forbidsFaults) return;
   const group = machines.slice(0, random.pick([1, 1, 1, 2, machines.length]));
-  const durationMs = random.chance(0.1) ? random.between(15_000, 35_000) : random.skewed(200, 12_000);
+  const durationMs = minMs + (random.chance(0.1) ? random.between(15_000, 35_000) : random.skewed(200, 12_000));
   const lasts = async (what: string, end: () => void) => {
     world.tell(`${what} for ${(durationMs / 1000).toFixed(1)} s`);
     await world.sleep(durationMs);

@@ -106,7 +106,7 @@ function corruptChosenCopy(incident: Incident): void {
 }
 
 function harm(
-  { operator, random, world }: Incident,
+  { ledger, operator, random, world }: Incident,
   machine: Machine,
   files: readonly SeenFile[],
   state: string,
@@ -114,6 +114,7 @@ function harm(
   const what = damage(machine, files, random);
   if (what === undefined) return;
   world.tell(`${machine.name} is ${state}, and ${what}`);
+  ledger.hasDamage = true;
   const isInJournal = what.includes("journal");
   world.count(`${isInJournal ? "a journal" : "a segment"} was damaged`);
   if (isInJournal) operator.mayReject.add(machine);

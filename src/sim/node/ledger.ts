@@ -36,6 +36,8 @@ export class Ledger {
   catalogueLosses = 0;
   /** The number of announced losses of any kind. */
   losses = 0;
+  /** Whether a file was ever damaged. */
+  hasDamage = false;
   /** When each complete backup began, by its name. */
   readonly backups = new Map<string, number>();
   /** The manual says to repeat lost changes of settings before retention is resumed. */
@@ -112,6 +114,11 @@ export class StreamLedger {
     this.losses++;
     this.trim.acknowledged = 0;
     for (const entry of this.entries.values()) entry.mayBeLostFrom = Math.min(entry.mayBeLostFrom, from(entry));
+  }
+
+  /** The offset after the last promised record. */
+  get promisedEnd(): number {
+    return Math.max(0, ...[...this.promised()].map(({ offset }) => offset + 1));
   }
 
   /** The records that clients have seen, and that no announced loss covers. */

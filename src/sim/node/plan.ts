@@ -9,7 +9,7 @@ import { type FaultKind, faults } from "./faults.ts";
 import type { IncidentKind } from "./incidents.ts";
 
 export type Step = { readonly pauseMs: number } & (
-  | { readonly kind: "fault"; readonly fault: FaultKind }
+  | { readonly kind: "fault"; readonly fault: FaultKind; readonly minMs?: number }
   | { readonly kind: "incident"; readonly incident: IncidentKind }
 );
 
@@ -59,4 +59,16 @@ export function drawPlan(seed: number, known: readonly string[], nodes?: number)
     };
   });
   return { shape, hasFewReplicas: random.chance(0.5), workloads, steps, provoked: [first, ...others] };
+}
+
+/** The plan of a profile: one workload, and only faults, which last long enough for an election. */
+export function drawFaultPlan(seed: number, workload: string, nodes = 3 + (seed % 3)): Plan {
+  const plan = drawPlan(seed, [workload], nodes);
+  const random = SimRandom.of(seed, 1);
+  const kinds = ["kill", "powerCut", "partition", "partition", "cutLink", ...plan.provoked] as const;
+  const steps = Array.from(
+    { length: 6 },
+    (): Step => ({ kind: "fault", fault: random.pick(kinds), minMs: 3_000, pauseMs: random.between(2_000, 8_000) }),
+  );
+  return { ...plan, hasFewReplicas: false, steps };
 }

@@ -94,7 +94,7 @@ async function takeSteps(scene: Scene, operator: Operator, { steps }: Plan, kept
     if (!kept.includes(number)) continue;
     const random = world.randomFor(`step ${number}`);
     if (step.kind === "fault") {
-      running.push(injectFault(cluster, step.fault, random).catch(world.fail));
+      running.push(injectFault(cluster, step.fault, random, step.minMs).catch(world.fail));
       continue;
     }
     await incident;

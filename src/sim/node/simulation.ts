@@ -13,7 +13,7 @@ import type { Workload } from "./app.ts";
 import { faults } from "./faults.ts";
 import { patchGlobals } from "./globals.ts";
 import { incidents } from "./incidents.ts";
-import { drawPlan } from "./plan.ts";
+import { drawFaultPlan, drawPlan } from "./plan.ts";
 import { provocations, runPlan } from "./run.ts";
 import { World } from "./world.ts";
 
@@ -29,12 +29,12 @@ for (const file of readdirSync(new URL("workloads", import.meta.url)).sort()) {
 // A node loads it on demand, which a run can't wait for.
 await import("../../node/archive.ts");
 
-export const nodeSimulation: Simulation<NodeScript, never> = {
+export const nodeSimulation: Simulation<NodeScript> = {
   name: "node",
-  profiles: [],
+  profiles: [...workloads.keys()],
   hasNodes: true,
-  async run(seed, { nodes, script: given, trace }) {
-    const plan = drawPlan(seed, [...workloads.keys()], nodes);
+  async run(seed, { nodes, profile, script: given, trace }) {
+    const plan = profile ? drawFaultPlan(seed, profile, nodes) : drawPlan(seed, [...workloads.keys()], nodes);
     const script = given ?? [...plan.workloads, provocations, ...numbersTo(plan.steps.length)];
     const chosen = new Map([...workloads].filter(([name]) => script.includes(name)));
     const world = new World(seed, trace);

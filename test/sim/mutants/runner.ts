@@ -4,10 +4,8 @@
  */
 import { spawn } from "node:child_process";
 import { join } from "node:path";
-import type { Profile } from "../../../src/sim/log-profiles.ts";
 import type { SimulationName } from "../../../src/sim/simulation.ts";
 import { escaped } from "../../support/escaped.ts";
-import type { RunName } from "../steered-runs/runs.ts";
 import type { Edits } from "./load.ts";
 import { findMarkers } from "./markers.ts";
 import { failureOf } from "./simulations.ts";
@@ -40,7 +38,7 @@ export type Mutant = Change & {
     /** Number of seeds to try, starting at 1. */
     readonly seeds: number;
     /** The profile or steered run to use. By default, the runs are purely random. */
-    readonly profile?: Profile | RunName;
+    readonly profile?: string;
     /**
      * A pattern that the failure message must match, such as an invariant's number or a message of the history checker.
      */

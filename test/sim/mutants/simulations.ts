@@ -7,7 +7,7 @@ import { profileNamed, type SimulationName } from "../../../src/sim/simulation.t
 
 /**
  * Runs a seed. Loads only the simulator that it needs.
- * @param profile A profile of the log simulator, or the name of a steered cluster run. By default, the run is purely
+ * @param profile A profile of the simulator, or the name of a steered cluster run. By default, the run is purely
  *   random.
  * @returns why the run failed, or `undefined` if it passed.
  */

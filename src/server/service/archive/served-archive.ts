@@ -12,6 +12,7 @@ import {
   defaultCacheBytes,
   defaultSweepIntervalMs,
   NodeArchive,
+  type NodeArchiveOptions,
   type Problem,
 } from "../../../archive/live/node-archive.ts";
 import type { Standing } from "../../../archive/live/ownership.ts";
@@ -58,6 +59,7 @@ export interface ServedArchiveOptions {
   readonly location: string;
   readonly cacheBytes?: number | undefined;
   readonly sweepIntervalMs?: number | undefined;
+  readonly sizes?: NodeArchiveOptions["sizes"];
   readonly isInCluster: boolean;
   readonly logger: Logger;
   /** Changes while the node starts. */
@@ -128,6 +130,7 @@ export class ServedArchive implements ArchiveView {
       store,
       cacheBytes,
       sweepIntervalMs,
+      sizes: options.sizes,
       clock: this.#clock,
       time,
       pause: () => takeTurn(host.clock),

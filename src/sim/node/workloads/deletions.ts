@@ -4,7 +4,7 @@ import type { Workload } from "../app.ts";
 
 export default {
   start(app) {
-    const { client, cluster, ledger, random } = app;
+    const { client, cluster, ledger } = app;
     const name = "scratch";
     /** The ids of deleted streams, and the number of catalogue losses before each deletion. */
     const deleted = new Map<bigint, number>();
@@ -17,9 +17,8 @@ export default {
       if (streamId === undefined) return;
       await client.services.log.append({ stream: name, streamId, records: [{ value: Buffer.from(`${streamId}`) }] });
       if (isDeleted(streamId)) throw new Error("a deleted stream accepts an append");
-      const { url } = random.pick([...cluster.members] as [(typeof cluster.machines)[number]]);
       await app.attempt(() =>
-        cluster.through(url, async ({ services }) => {
+        app.atAnyNode(async ({ services }) => {
           const { batches, streamId: id } = await services.log.read({ stream: name }, { timeoutMs: 3_000 });
           const values = batches.flatMap(({ records }) => records.map(({ value }) => Buffer.from(value).toString()));
           if (values.some((value) => value !== `${id}`)) throw new Error("a stream has the records of a deleted one");

@@ -9,8 +9,7 @@ export default {
     // A later trim would hide the loss of an earlier one.
     let trimsLeft = random.pick([1, 2, Number.POSITIVE_INFINITY]);
     app.repeat(5_000, async () => {
-      const { losses, trim } = trimmed;
-      const end = Math.max(0, ...[...trimmed.promised()].map(({ offset }) => offset + 1));
+      const { losses, trim, promisedEnd: end } = trimmed;
       if (end < 12 || trimsLeft-- <= 0) return;
       const offset = random.between(Math.floor(0.4 * end), Math.floor(0.8 * end));
       trim.requested = Math.max(trim.requested, offset);

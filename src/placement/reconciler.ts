@@ -182,12 +182,22 @@ export class Reconciler {
       return;
     }
     const stored = streams.catalogue.stream(group);
-    if (!stored) return;
+    if (!stored || this.#repeatIfTrimLost(g)) return;
     if (this.#isInPlace(g, stored)) this.#unchecked.delete(group);
     else if (!this.#recoverIfChosen(g, stored) && !this.#discardIfLost(g, stored)) {
       this.#reconcile(g, { placement: nodesOf(stored, driver), deleting: stored.isDeleting, alive });
       if (!stored.isDeleting) this.#removeIfMoved(g, stored);
     }
+  }
+
+  /** If a sole voter has followers and may lack a trim, repeats the trim and returns true. */
+  #repeatIfTrimLost(g: Group): boolean {
+    if (g.pendingFetches.size === 0 || !isOnlyVoter(g)) return false;
+    const changes = this.#options.streams.byId(g.group)?.changes;
+    // rule sole-voter-repeats-lost-trim: followers would wait for ever for the batch that explains its base
+    if (!changes?.mayHaveLostTrim) return false;
+    this.#start(g.group, () => changes.repeatLostTrim());
+    return true;
   }
 
   /** A cheap check that nearly all groups pass: the voters and the leader are those of the placement. */
@@ -324,7 +334,7 @@ export class Reconciler {
   }
 
   async #takeStep(found: ReplicaGroup, step: Step): Promise<void> {
-    const { logger, clock, canLead, replaced, streams } = this.#options;
+    const { logger, clock, canLead, replaced } = this.#options;
     const voters = found.state?.log.voters ?? [];
     const what = { streamId: found.group, step: step.kind, replica: "replica" in step ? step.replica : step.to };
     // Two voters are on the same node only while a new replica is replacing the old one.
@@ -332,8 +342,6 @@ export class Reconciler {
     const isReplacement = step.kind !== "transfer" && voters.some(isOther);
     switch (step.kind) {
       case "add":
-        // rule sole-voter-repeats-lost-trim: followers would wait for ever for the batch that explains its base
-        if (voters.length === 1) await streams.byId(found.group)?.changes.repeatLostTrim();
         await found.change([...voters, step.replica]);
         break;
       case "remove":

@@ -92,15 +92,19 @@ export class StreamChanges {
     });
   }
 
-  /** Repeats a trim whose batch a repair or a recovery has lost, after its segments were removed. */
-  async repeatLostTrim(): Promise<void> {
-    if (!this.#log.replica?.base.offset) return;
-    await this.#onReplica(async (replica) => {
-      const { logStart, machine, isCatalogue } = this.#log;
-      const { archive, logStart: recorded } = machine.latestFacts;
-      // With a list, the trim would give up archived records. That is the operator's decision.
-      if (isCatalogue || replica.isCorrupt || archive !== undefined || logStart <= recorded) return;
-      await this.#moveStart(replica, { logStart, baseIndex: replica.base.index });
+  /** Whether a repair or a recovery may have lost a trim's batch, after its segments were removed. Reads nothing. */
+  get mayHaveLostTrim(): boolean {
+    const { replica, logStart, machine, isCatalogue } = this.#log;
+    if (!replica?.base.offset || isCatalogue || replica.isCorrupt) return false;
+    const { archive, logStart: recorded } = machine.latestFacts;
+    // With a list, the trim would give up archived records. That is the operator's decision.
+    return !replica.isLoaded || (archive === undefined && logStart > recorded);
+  }
+
+  repeatLostTrim(): Promise<void> {
+    return this.#onReplica(async (replica) => {
+      if (!this.mayHaveLostTrim) return;
+      await this.#moveStart(replica, { logStart: this.#log.logStart, baseIndex: replica.base.index });
     });
   }
 

@@ -7,7 +7,8 @@ import { LogSource } from "../../src/backup/log-source.ts";
 import { present } from "../../src/base/assert.ts";
 import { text } from "../../src/client/index.ts";
 import { findingsOf } from "../../src/cluster/diagnosis/findings.ts";
-import { appAddress, type Shape } from "../../src/sim/node/cluster.ts";
+import type { NodeOptions } from "../../src/node/options.ts";
+import { appAddress, archive, type Shape } from "../../src/sim/node/cluster.ts";
 import { filesOf } from "../../src/sim/node/damage.ts";
 import { copiesOn } from "../../src/sim/node/folders.ts";
 import { incidents, swapDisks } from "../../src/sim/node/incidents.ts";
@@ -21,12 +22,17 @@ import { World } from "../../src/sim/node/world.ts";
 const large = { paddingMin: 20_000, paddingMax: 20_000 };
 
 /** @param failure The start of the message with which the run must fail. */
-function directed(name: string, shape: Partial<Shape>, steps: (stage: Stage) => Promise<void>, failure?: string): void {
+function directed(
+  name: string,
+  { options, ...shape }: Partial<Shape> & { options?: Partial<NodeOptions> },
+  steps: (stage: Stage) => Promise<void>,
+  failure?: string,
+): void {
   test(name, { timeout: 120_000 }, async () => {
     const world = new World(1);
     const whole = { voters: 1, observers: 0, spares: 0, isStandalone: false, ...shape };
     await simulate(world, async () => {
-      const stage = await openStage(world, { shape: whole, hasFewReplicas: false, provoked: [] });
+      const stage = await openStage(world, { shape: whole, hasFewReplicas: false, provoked: [] }, options);
       await steps(stage);
       await stage.finish();
     });
@@ -250,6 +256,28 @@ directed(
     await Promise.all([corrupt(stage, former, "s", 0.5), corrupt(stage, holder, "s", 0)]);
     await operator.commands.repair(former);
     for (const machine of [former, holder]) machine.switchOn();
+  },
+);
+
+directed(
+  "an observer learns where a stream begins, although a repair has lost the trim",
+  {
+    observers: 1,
+    options: { archive },
+  },
+  async (stage) => {
+    const { app, operator, scene } = stage;
+    const [voter, observer] = [scene.cluster.machineOf("a"), scene.cluster.machineOf("b")];
+    const stream = app.feed("s", { count: 15, paddingMin: 100_000, paddingMax: 100_000, segmentMaxBytes: 1 << 20 });
+    await Promise.all(scene.loops);
+    stream.trim.requested = 13;
+    await app.client.stream("s").trim(13);
+    await scene.world.sleep(3_000);
+    await observer.switchOff();
+    operator.wipe(observer);
+    await corrupt(stage, voter, "s", 0.7);
+    await operator.commands.repair(voter);
+    for (const machine of [voter, observer]) machine.switchOn();
   },
 );
 

@@ -82,7 +82,7 @@ async function corrupt(incident: Incident): Promise<void> {
   // The scrub finds the damage in its first pass after a start, or else in its next one.
   await world.sleep(how === "running" ? 35_000 : firstScrubMs);
   const isEarly = ({ isOn, rejection, server }: Machine) =>
-    isOn && !rejection && (server?.sinceMs ?? world.nowMs) + firstScrubMs > world.nowMs;
+    isOn && !rejection && (server?.sinceMs ?? world.nowMs) + (server?.node ? 1 : 2) * firstScrubMs > world.nowMs;
   for (const endMs = world.nowMs + 60_000; victims.some(isEarly) && world.nowMs < endMs; ) await world.sleep(1_000);
 }
 

@@ -48,7 +48,7 @@ export class Machine {
   /** Why the node has exited, if a restart can't help. */
   rejection: Error | undefined;
   /** The node's process, since when it runs, and the node once it serves. */
-  server: (Running & { readonly sinceMs: number; node?: TailraceNode; stopped?: Promise<void> }) | undefined;
+  server: (Running & { sinceMs: number; node?: TailraceNode; stopped?: Promise<void> }) | undefined;
   readonly #site: Site;
   readonly #random: SimRandom;
   readonly #processes = new Set<Running>();
@@ -164,6 +164,7 @@ export class Machine {
     process
       .call(async () => {
         server.node = await createNodeOn(host, options);
+        server.sinceMs = world.nowMs;
         throw await server.node.failed;
       })
       .catch((error) => this.#exited(server, error));

@@ -188,6 +188,7 @@ export class Operator {
         createClient(ArchiveService, cluster.transportTo(url)).adoptArchive(request, options),
       );
     }
+    if (advice(/"tailrace archive status"/)) await this.#trimPastGaps();
     for (const machine of this.gone) await this.#remove(machine);
     if (waitedMs < patienceMs) return false;
 
@@ -207,6 +208,24 @@ export class Operator {
       );
     }
     return false;
+  }
+
+  /** A repair or a recovery can lose the part of a log that lists archived records. */
+  async #trimPastGaps(): Promise<void> {
+    const { cluster, ledger } = this.#scene;
+    const status = await this.commands.call("archive status", (_, options, url) =>
+      createClient(ArchiveService, cluster.transportTo(url)).getArchiveStatus({}, options),
+    );
+    for (const { message } of status?.nodes.flatMap(({ problems }) => problems) ?? []) {
+      const [, name = "", offset] =
+        /Stream "(.*?)" has lost records.* below offset (\d+) instead, trim/.exec(message) ?? [];
+      const stream = ledger.streams.get(name);
+      if (!stream?.losses) continue;
+      stream.trim.requested = Math.max(stream.trim.requested, Number(offset));
+      await this.commands.call(`streams trim ${name} ${offset}`, ({ streams }, options) =>
+        streams.trimStream({ name, logStart: BigInt(Number(offset)), dropSnapshot: true }, options),
+      );
+    }
   }
 
   /** An empty folder is the cure if the cluster can do without this one. Otherwise a repair is. */

@@ -16,7 +16,7 @@ export const node: Mutants = {
     {
       broken: "after a recovery, only the leader knows where a trimmed stream begins",
       rule: "sole-voter-repeats-lost-trim",
-      instead: "",
+      instead: "return false;",
       runs,
     },
     {

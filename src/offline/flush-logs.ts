@@ -22,7 +22,7 @@ import type { JournaledBatches } from "./check/journal-check.ts";
 import { logFolderPath } from "./check/segment-places.ts";
 import { metaGroup } from "./check/streams-seen.ts";
 import { isSuccessor, type VotersSeen } from "./check/voters.ts";
-import { dropsBytes, type LogPlan, type RepairPlan } from "./repair-plan.ts";
+import { assumesNoPeers, dropsBytes, type LogPlan, type RepairPlan } from "./repair-plan.ts";
 
 /** A small log spends its time waiting for syncs, which concurrent flushes share. */
 const logsAtOnce = 16;
@@ -49,8 +49,9 @@ export async function flushLogs(
     const batches = journaledBetween(known.journaled, inSegments.end, kept.end.index, hash);
     const flushed = await flushOffline({ disk, hash, path }, { ...known, inSegments }, batches);
     const old = journal?.groups.get(group)?.state;
+    const note = inheritedNote(plan, group) ?? (old && old.note.length > 0 ? old.note : voters.noteOf(group));
     const state = {
-      ...flushedState(base, flushed, old && old.note.length > 0 ? old.note : voters.noteOf(group)),
+      ...flushedState(base, flushed, note),
       // Keep the term, but not the vote. With a new disk id this is a different replica, which has not voted.
       vote: { term: Math.max(old?.vote.term ?? 0, flushed.end.term) },
       floor: old?.floor ?? noFloor,
@@ -60,6 +61,16 @@ export async function flushLogs(
     return [{ group, logNumber, state }];
   };
   return logs.concat((await concurrently(plan.logs, logsAtOnce, flush)).flat());
+}
+
+/**
+ * A stream without a placement belongs to this folder, but the lost journal may have had the batch with which a restore or
+ * a repair has made it so. Its note then names the former disk, which `takeOver` replaces, also after an interruption.
+ */
+function inheritedNote(plan: RepairPlan, group: number): Uint8Array | undefined {
+  const [diskId] = plan.formerDisks;
+  const isOwn = assumesNoPeers(plan) && plan.checked.names.stream(group)?.nodes.length === 0;
+  return isOwn && diskId ? encodeVoters([{ diskId, generation: 0 }]) : undefined;
 }
 
 /** Writes a rebuilt catalogue beside the old one, in a new folder that is named after `logNumber`. */

@@ -20,6 +20,9 @@ import { type LogPlan, losesUnflushed } from "./repair-plan.ts";
 /** Files are copied in chunks of this size. */
 const pieceBytes = 1 << 20;
 
+/** The folder in a quarantine with the `id` file that its repair has chosen. */
+export const plannedFolder = "planned";
+
 /** The quarantine folder of one repair. */
 export class Quarantine {
   readonly #disk: Disk;
@@ -143,7 +146,7 @@ export class Quarantine {
 }
 
 /**
- * Disk ids that a folder had before earlier repairs. Omits disk ids that were stored with a different node id: they
+ * Disk ids that a folder had before earlier repairs, or was about to get from them. Omits disk ids that were stored with a different node id: they
  * belong to the original folder, from which this folder was copied.
  */
 export async function formerDisks(
@@ -153,8 +156,8 @@ export async function formerDisks(
   hash: Hash,
 ): Promise<readonly Uint8Array[]> {
   const disks: Uint8Array[] = [];
-  for (const name of (await disk.list(`${path}/aside`)) ?? []) {
-    const folder = `${path}/aside/${name}`;
+  const quarantines = ((await disk.list(`${path}/aside`)) ?? []).map((name) => `${path}/aside/${name}`);
+  for (const folder of quarantines.flatMap((one) => [one, `${one}/${plannedFolder}`])) {
     if ((await disk.list(folder))?.includes("id") !== true) continue;
     const { id } = await checkId(disk, folder, hash);
     if (id?.nodeId === nodeId && !sameBytes(id.diskId, diskId)) disks.push(id.diskId);

@@ -23,7 +23,7 @@ import { systemHash } from "../host/hash.ts";
 import type { OfflineHost } from "../host/host.ts";
 import { openToRepair, type RepairableFolder } from "../log/data-folder.ts";
 import { shortenFile, writeSynced } from "../log/disk/files.ts";
-import { type FolderId, makeId } from "../log/format/folder-id.ts";
+import { type FolderId, makeId, writeId } from "../log/format/folder-id.ts";
 import { peersMarkerName } from "../log/format/format.ts";
 import { draftName, exchange, isExchangeOpen, writeDraft } from "../log/recovery/new-journal.ts";
 import { keepRepaired } from "../log/repaired-marker.ts";
@@ -36,7 +36,7 @@ import { metaGroup } from "./check/streams-seen.ts";
 import { VotersSeen } from "./check/voters.ts";
 import { flushLogs } from "./flush-logs.ts";
 import { catalogueCheckpoint } from "./new-catalogue.ts";
-import { formerDisks, Quarantine } from "./quarantine.ts";
+import { formerDisks, plannedFolder, Quarantine } from "./quarantine.ts";
 import { recordLoss } from "./record-loss.ts";
 import { renameSegments } from "./rename-segments.ts";
 import {
@@ -165,6 +165,8 @@ async function prepare(
   }
   if (plan.catalogue?.old) await quarantine.copyLog(plan.catalogue.old);
   if (id) {
+    // Without a journal, the next run would find the new catalogue after a kill, and take its voter for another node.
+    if (assumesNoPeers(plan)) await quarantine.write(`${plannedFolder}/id`, [writeId(id, systemHash)]);
     const catalogue = checkpointOf(host, plan, id.diskId);
     const logs = await flushLogs(disk, plan, { voters, hash: systemHash, catalogue });
     await writeDraft(disk, folder, systemHash, { id, logs });

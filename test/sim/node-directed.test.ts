@@ -281,6 +281,30 @@ directed(
   },
 );
 
+directed(
+  "a repair, even a killed one, keeps a stream usable if the lost journal had made it this folder's",
+  {
+    voters: 3,
+  },
+  async ({ app, operator, scene }) => {
+    const { cluster } = scene;
+    app.feed("s", { count: 3, ...large });
+    await Promise.all(scene.loops);
+    await Promise.all(cluster.running.map((machine) => machine.switchOff()));
+    const machine = cluster.machineOf("a");
+    for (const other of cluster.members) if (other !== machine) cluster.members.delete(other);
+    await operator.commands.repair(machine, { alone: true });
+    for (const { path } of filesOf(machine, "journal")) {
+      const { folder, name } = machine.disk.above(path);
+      folder.lose(name);
+    }
+    cluster.isStandalone = true;
+    cluster.voters = 1;
+    await operator.commands.repair(machine);
+    machine.switchOn();
+  },
+);
+
 // `--accept-loss` isn't bound to the preview. Only its answer shows a larger loss, and that answer can be lost.
 directed(
   "expected to fail: a recovery loses no more than its preview has shown",

@@ -199,7 +199,9 @@ export class MetaLeader {
       // A restored stream names the disks of the old cluster, so only its own node knows where it is. Once its factor is
       // known, it is placed all the same: that node then moves it to its placement.
       if (stored.isDeleting || (nodes.length === 0 && factor === undefined)) continue;
-      yield { id: stored.id, factor: factor ?? nodes.length, nodes, isUnplaced: stored.nodes.length === 0 };
+      // Waiting for the factor saves a second placement.
+      const isUnplaced = stored.nodes.length === 0 && factor !== undefined;
+      yield { id: stored.id, factor: factor ?? nodes.length, nodes, isUnplaced };
     }
   }
 

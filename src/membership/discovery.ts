@@ -105,7 +105,7 @@ export class Discovery {
   #rejected: { readonly why: string; readonly atMs: number } | undefined;
   #isAccepted = false;
   /** Processes that were started on a copy of a member's data folder, oldest first. */
-  readonly #copies = new Map<NodeId, { readonly address: string; readonly atMs: number }>();
+  readonly #copies = new Map<NodeId, { readonly address: string; readonly original: string; readonly atMs: number }>();
   /** The error message for a seed that names an API port. */
   #wrongPort: string | undefined;
   /** Addresses that accepted the connection, but did not answer the last probe in time. */
@@ -224,8 +224,10 @@ export class Discovery {
   }
 
   /** The address of a process that was recently started on a copy of the node's data folder, if any. */
-  copyOf(node: NodeId): string | undefined {
-    const copy = this.#copies.get(node);
+  copyOf({ id, peerAddress }: { readonly id: NodeId; readonly peerAddress: string }): string | undefined {
+    const copy = this.#copies.get(id);
+    // The original has moved there, so the copy is gone.
+    if (copy?.address === peerAddress && copy.original !== peerAddress) return undefined;
     return copy && this.#options.clock.monotonicMs() - copy.atMs < copyRememberedMs ? copy.address : undefined;
   }
 
@@ -431,7 +433,7 @@ export class Discovery {
     if (isOriginal) {
       const what = `the node at ${peerAddress} was started on a copy of the data folder of node "${node}", which runs at ${address}`;
       throttledLog.report(`name ${node}`, `${capitalized(what)}. The copy stays out of the cluster`, "error");
-      setNewest(this.#copies, node, { address: peerAddress, atMs: clock.monotonicMs() }, copiesMax);
+      setNewest(this.#copies, node, { address: peerAddress, original: address, atMs: clock.monotonicMs() }, copiesMax);
       return what;
     }
     const what = `two processes run as node "${node}": one at ${address}, another at ${peerAddress}`;

@@ -225,7 +225,7 @@ export class Membership implements MemberList, MemberService {
     const self: Member = { ...this.#self(), state: "alive", isSelf: true };
     const others = this.#gossip?.others() ?? this.#discovery.present().map(memberOf);
     const all = [self, ...others].map((member) => {
-      const copyAddress = this.#discovery.copyOf(member.id);
+      const copyAddress = this.#discovery.copyOf(member);
       return copyAddress === undefined ? member : { ...member, copyAddress };
     });
     return all.sort((a, b) => (a.id < b.id ? -1 : 1));

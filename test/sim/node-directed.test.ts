@@ -305,6 +305,25 @@ directed(
   },
 );
 
+directed(
+  "the status forgets a copied folder when its original has moved to that address",
+  {
+    voters: 3,
+    spares: 1,
+  },
+  async ({ scene: { cluster, world } }) => {
+    const [original, other] = [cluster.machineOf("a"), cluster.machineOf("d")];
+    other.insertDisk(original.disk.image());
+    other.nodeId = "a";
+    other.switchOn();
+    await world.sleep(3_000);
+    await swapDisks(world, original, other);
+    cluster.members.delete(original);
+    cluster.members.add(other);
+    other.switchOn();
+  },
+);
+
 // `--accept-loss` isn't bound to the preview. Only its answer shows a larger loss, and that answer can be lost.
 directed(
   "expected to fail: a recovery loses no more than its preview has shown",

@@ -164,11 +164,6 @@ const cases: readonly Case[] = [
     expected: [],
   },
   {
-    name: "a node has since moved to the address of its copy",
-    nodes: { b: { copyAddress: "10.0.0.9:8401", peerAddress: "10.0.0.9:8401" } },
-    expected: [],
-  },
-  {
     name: "a voter that no node has heard of counts as missing",
     voters: ["a", "x", "y"],
     expected: [

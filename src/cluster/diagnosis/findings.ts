@@ -465,9 +465,9 @@ function idle(overview: Overview, server: Server): Finding[] {
 }
 
 function copied({ servers }: Overview, { id, copyAddress }: Server): Finding[] {
-  // `copyAddress` is the address of a process that runs on a copy of this node's data folder. If a member now has
-  // that address, the copy is gone, or has become a separate node.
-  if (copyAddress === "" || servers.some((server) => server.peerAddress === copyAddress)) return [];
+  // `copyAddress` is the address of a process that runs on a copy of this node's data folder. If another node id now
+  // has that address, the copy has become a separate node, and there is nothing to report.
+  if (copyAddress === "" || servers.some((server) => server.peerAddress === copyAddress && server.id !== id)) return [];
   const what = `The node at ${copyAddress} was started on a copy of the data folder of node ${id}, and stays out of the cluster`;
   return [warning(what, "See its log or its /readyz for what to do")];
 }

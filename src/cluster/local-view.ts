@@ -214,7 +214,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
         const isGone = next === node && !replica.voters.includes(replica.self);
         tally.addResting(stream, replica.voters, isGone ? undefined : next);
       } else if (closed?.corruption !== undefined) {
-        // The log would have been rebuilt if the stream had a majority. No other node may have a copy to report that.
+        // The log is an only copy, or the stream lacks the majority to rebuild it. No other node may report that.
         tally.addResting(stream, driver.votersOf(closed, replicaId(node, disk, closed.generation)));
       } else tally.add(stream, driver.core.group(stream.id));
     });

@@ -146,8 +146,8 @@ export class Quarantine {
 }
 
 /**
- * Disk ids that a folder had before earlier repairs, or was about to get from them. Omits disk ids that were stored with a different node id: they
- * belong to the original folder, from which this folder was copied.
+ * Disk ids that a folder had before earlier repairs, or was about to get from them. Omits disk ids that were stored
+ * with a different node id: they belong to the original folder, from which this folder was copied.
  */
 export async function formerDisks(
   disk: DiskReads,

@@ -404,6 +404,10 @@ class OpenFolder implements RepairableFolder, JournalHost {
     await this.#reclamation.reclaimNow(slot);
   }
 
+  hasCorruptLog(slot: number): boolean {
+    return this.#reclamation.corruptLogsIn(slot).length > 0;
+  }
+
   frameWritten(): void {
     this.#reclamation.step();
   }

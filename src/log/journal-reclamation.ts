@@ -121,11 +121,17 @@ export class JournalReclamation {
     while (isMine() && this.#running.size > 0) await Promise.all(this.#running);
   }
 
+  /** The corrupt logs with unflushed batches in a file. */
+  corruptLogsIn(slot: number): JournaledLog[] {
+    return this.#pinning(slot).filter(({ state }) => state.corruption !== undefined);
+  }
+
   /** Relocates the unflushed batches of corrupt logs, which can't be flushed. May use the journal's reserved space. */
   async #relocateCorrupt(slot: number): Promise<void> {
-    const corrupt = this.#pinning(slot).filter(({ state }) => state.corruption !== undefined);
-    const bytes = corrupt.reduce((sum, { state }) => sum + state.unflushed.bytes, 0);
-    if (bytes > this.#context.settings.reservedBytes / 4)
+    const corrupt = this.corruptLogsIn(slot);
+    // If this fails, the journal adds a file. The relocation must then begin before appends have filled that file.
+    if (corrupt.length > 0) this.#retryAtMs = 0;
+    if (unflushedBytesOf(corrupt) > this.#context.settings.reservedBytes / 4)
       throw new NoSpaceError("unflushed batches of corrupt streams fill the journal");
     await new Relocation(corrupt, slot, this.#context, { urgent: true }).run();
   }

@@ -4,8 +4,22 @@
  */
 import assert from "node:assert/strict";
 import { FileNode } from "../../src/sim/file-node.ts";
-import { append, appendAll, execution, journal, kibibyte, segmentPath, watch } from "./support/machine.ts";
+import {
+  append,
+  appendAll,
+  dataFolder,
+  execution,
+  journal,
+  kibibyte,
+  labels,
+  type Machine,
+  nothingSurvives,
+  segmentPath,
+  watch,
+} from "./support/machine.ts";
 import { flip } from "./support/planted.ts";
+import { busy, groupLog } from "./support/ring-load.ts";
+import type { DiskCall } from "./support/scripted-disk.ts";
 
 /** Twelve batches, which need more than two frames. */
 const unflushedLabels = Array.from({ length: 12 }, (_, batch) => `item ${batch}`);
@@ -97,4 +111,69 @@ execution(
     machine.kill();
   },
   { settings: { journalFiles: 2 } },
+);
+
+const isSegmentWrite = ({ name, path }: DiskCall) => name === "write" && path.includes("/groups/");
+
+/** Fills the journal with batches of `count` logs while flushes fail, and removes their segments. Returns their ends. */
+async function fullOfCorruptLogs(machine: Machine, count: number, batches: number): Promise<number[]> {
+  const { folder, disk } = await machine.open();
+  const logs = Array.from({ length: count }, (_, at) => machine.logOf(folder, 1 + at));
+  for (const log of logs) await append(log, "flushed", 9000);
+  disk.reject(isSegmentWrite);
+  const fill = async () => {
+    for (let batch = 0; batch < batches; batch++) for (const log of logs) await append(log, "item", 3500);
+    for (;;) await append(machine.logOf(folder, 100), "more", 3500);
+  };
+  await assert.rejects(fill(), { name: "NoSpaceError" });
+  machine.kill();
+  const other = machine.disk.attach();
+  for (const { group } of logs) await other.remove(segmentPath(0, { group }));
+  return logs.map(({ durableEnd }) => durableEnd.index);
+}
+
+async function journalFiles(machine: Machine): Promise<number> {
+  const names = (await machine.disk.attach().list(`${dataFolder}/journal`)) ?? [];
+  return names.filter((name) => /^\d+$/.test(name)).length;
+}
+
+execution(
+  "other logs accept appends after a full journal was found to have batches of corrupt logs",
+  async (machine, [count, batches, filesMax]) => {
+    const ends = await fullOfCorruptLogs(machine, count, batches);
+    const { folder } = await machine.open();
+    const { acknowledged, done } = busy(machine.logOf(folder, 101), 200);
+    await done;
+    assert.ok((await journalFiles(machine)) <= filesMax, `${await journalFiles(machine)} files`);
+    machine.powerCut(nothingSurvives);
+    const again = await machine.open();
+    assert.deepEqual(await labels(groupLog(again.folder, 101)), acknowledged);
+    for (const [at, belowIndex] of ends.entries()) {
+      const kept = await groupLog(again.folder, 1 + at).read({ from: { index: 2 }, belowIndex, maxBytes: 1 << 20 });
+      assert.equal(kept.length, belowIndex - 2);
+    }
+  },
+  {
+    settings: { journalFiles: 4 },
+    variants: [
+      [1, 1, 5],
+      [1, 8, 5],
+      [5, 8, 8],
+      [5, 100, 8],
+    ] as const,
+  },
+);
+
+execution(
+  "a journal with batches of corrupt logs accepts appends as soon as flushes succeed again",
+  async (machine) => {
+    await fullOfCorruptLogs(machine, 1, 8);
+    const { folder, disk } = await machine.open();
+    const freeSpace = disk.reject(isSegmentWrite);
+    await assert.rejects(busy(machine.logOf(folder, 101), 200).done, { name: "NoSpaceError" });
+    freeSpace();
+    await busy(machine.logOf(folder, 102), 200).done;
+    assert.ok((await journalFiles(machine)) <= 6, `${await journalFiles(machine)} files`);
+  },
+  { settings: { journalFiles: 4 } },
 );

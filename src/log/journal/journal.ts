@@ -57,6 +57,8 @@ export interface JournalHost {
    * @throws {NoSpaceError}
    */
   reclaimFile(slot: number): Promise<void>;
+  /** Whether a file has unflushed batches of a corrupt log, which can only move to another journal file. */
+  hasCorruptLog(slot: number): boolean;
   frameWritten(): void;
   /** The flushed positions (how far each log's segments are synced) that the journal has yet to record. */
   readonly flushedPositions: FlushedPositions;
@@ -544,10 +546,7 @@ export class Journal {
     }
   }
 
-  /**
-   * Unflushed batches of corrupt logs can fill all files, so that none can be reclaimed. In that case, the journal may
-   * exceed its file limit by one at startup.
-   */
+  /** If no file can be reclaimed at startup, the journal may exceed its file limit by one. */
   async #nextFileAtStart(): Promise<void> {
     try {
       await this.#nextFile();
@@ -561,7 +560,24 @@ export class Journal {
 
   /** Switches to another journal file. */
   async #nextFile(): Promise<void> {
-    await this.#continueIn(this.#ring.freeFile ?? (await this.#makeFile()) ?? (await this.#reclaimOldest()));
+    await this.#continueIn(this.#ring.freeFile ?? (await this.#makeFile()) ?? (await this.#reclaimOrGrow()));
+  }
+
+  /**
+   * A full journal has no space to relocate the batches of corrupt logs, and would stay full for good. So it grows, up
+   * to twice its file limit: that is enough for a copy of all its batches.
+   */
+  async #reclaimOrGrow(): Promise<RingFile> {
+    const { host, settings } = this.#context;
+    try {
+      return await this.#reclaimOldest();
+    } catch (error) {
+      const slot = this.oldestSlot;
+      const isBlocked = error instanceof NoSpaceError && slot !== undefined && host.hasCorruptLog(slot);
+      const made = isBlocked ? await this.#makeFile(settings.journalFiles) : undefined;
+      if (!made) throw error;
+      return made;
+    }
   }
 
   async #continueIn(next: RingFile): Promise<void> {

@@ -13,6 +13,7 @@ import { assert, present } from "../../base/assert.ts";
 import { sameBytes } from "../../base/bytes.ts";
 import type { Disk, DiskFile } from "../../host/disk.ts";
 import { DiskError, NoSpaceError } from "../../model/disk-errors.ts";
+import { journalMaxBytes } from "../../model/journal-size.ts";
 import { frameHeader } from "../format/format.ts";
 import type { LogSettings } from "../state/settings.ts";
 import type { SyncCounts } from "../state/types.ts";
@@ -256,7 +257,9 @@ export class Ring {
    * @param beyondMax Number of files allowed beyond the limit.
    */
   async makeFile(filledBytes: number, beyondMax: number): Promise<RingFile | undefined> {
-    if (this.#files.length >= this.#context.settings.journalFiles + beyondMax) return undefined;
+    const { journalFiles, journalFileBytes } = this.#context.settings;
+    const files = this.#files.length + 1;
+    if (files > journalFiles + beyondMax || files * journalFileBytes > journalMaxBytes) return undefined;
     const prepared = this.#prepared;
     this.#prepared = undefined;
     const made = (await prepared) ?? (await this.#createFile(filledBytes));

@@ -29,6 +29,7 @@ import { removeJournalIndex, type StoppedJournal, writeJournalIndex } from "./jo
 import { JournalPurge } from "./journal-purge.ts";
 import { JournalReclamation } from "./journal-reclamation.ts";
 import { removeGroup, removeLeftovers, removeLog } from "./recovery/leftovers.ts";
+import { LogQuarantine, type OnQuarantined } from "./recovery/log-quarantine.ts";
 import { recoverLogs } from "./recovery/recovery.ts";
 import { type OpenedRing, openRing } from "./recovery/ring-open.ts";
 import { StartRecords } from "./recovery/start-records.ts";
@@ -68,6 +69,8 @@ export interface DataFolderOptions {
   readonly onCorruption?: (group: number, why: string) => void;
   /** Called when `truncateSuffix` has removed durable records. */
   readonly onDiscarded?: LogContext["discarded"];
+  /** Called when a replaced log was moved to `aside/`, or could not be. */
+  readonly onQuarantined?: OnQuarantined;
 }
 
 /** A data folder with the operations of `tailrace repair`. */
@@ -129,6 +132,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
   #neededAtCheck = { bytes: 0, appendedBytes: 0 };
   readonly #reclamation: JournalReclamation;
   readonly #purge: JournalPurge;
+  readonly #quarantine: LogQuarantine;
   readonly flushedPositions = new FlushedPositions((group) => this.#logs.get(group)?.state);
   #snapshotBytes = 0;
   /** Size of the state that last didn't fit into the snapshot. */
@@ -214,6 +218,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
     };
     this.#reclamation = new JournalReclamation(this.#context, this.#logs);
     this.#purge = new JournalPurge(this.#context, this.#reclamation, { isNew: ring.kind === "created" });
+    this.#quarantine = new LogQuarantine(disk, path, options.onQuarantined);
     this.report = {
       kind: ring.kind,
       groups: 0,
@@ -330,13 +335,19 @@ class OpenFolder implements RepairableFolder, JournalHost {
     await this.#context.handles.removeFolder(folder, () => removeGroup(this.#options.disk, this.#options.path, group));
   }
 
-  async rebuild(group: NewGroup, why = "it was lost on this node and is being rebuilt"): Promise<GroupLog> {
+  async rebuild(
+    group: NewGroup,
+    why = "it was lost on this node and is being rebuilt",
+    { quarantines = false } = {},
+  ): Promise<GroupLog> {
     const old = this.#existing(group.group);
+    const { logNumber } = old.state;
     const what = `Cannot use the log of the stream with id ${group.group}`;
     const words = { what, why, todo: "Try again" };
     let log: GroupLog;
     try {
       await old.close(new TailraceError("not_ready", words, { fate: "nothing_written" }));
+      if (quarantines) await this.#quarantine.prepare(group.group, logNumber, await this.#readUnflushed(old.state));
       log = await writeRebuiltLog(this.#context, old.state, group, (state) => {
         // Replace the log before any other code runs. Otherwise the journal's next snapshot would contain the old log.
         this.#drop(old);
@@ -347,9 +358,25 @@ class OpenFolder implements RepairableFolder, JournalHost {
       throw error;
     }
     const { disk, path } = this.#options;
-    const remove = () => removeLog(disk, path, group.group, old.state.logNumber);
-    await this.#context.handles.removeFolder(old.segments.folder, remove);
+    const remove = async () => {
+      if (quarantines) await this.#quarantine.move(group.group, logNumber);
+      await removeLog(disk, path, group.group, logNumber);
+    };
+    await this.#context.handles.removeFolder(old.segments.folder, remove).catch((error: unknown) => {
+      // The log is replaced already. The next start deals with its files.
+      if (!(error instanceof NoSpaceError)) throw error;
+    });
     return log;
+  }
+
+  /** Looks up each batch just before its read, because a relocation may move the batches meanwhile. */
+  async #readUnflushed({ unflushed }: LogState): Promise<Uint8Array[]> {
+    const batches: Uint8Array[] = [];
+    for (let index = unflushed.startIndex; index < unflushed.endIndex; index++) {
+      const { ringPosition, bytes } = unflushed.entry(index);
+      batches.push(await this.#journal.read(ringPosition, bytes));
+    }
+    return batches;
   }
 
   async truncateCorrupt(group: number, to: SegmentPosition): Promise<void> {
@@ -425,6 +452,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
       replayed,
       read,
       clean: kind === "clean",
+      quarantine: this.#quarantine,
       idsFrom,
       progress,
     });

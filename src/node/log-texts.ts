@@ -58,6 +58,19 @@ export function warnOfUsage(logger: Logger, usedBytes: number, maxBytes: number)
   );
 }
 
+export function logQuarantined(
+  logger: Logger,
+  streams: LocalStreams | undefined,
+  id: number,
+  folder: string | undefined,
+): void {
+  const outcome =
+    folder === undefined
+      ? "was deleted, because the disk is too full to keep it"
+      : `is now in ${folder} in the data folder. It may have records that no replica has. Delete it when you no longer need it`;
+  logger.warn({ streamId: id, folder }, `${describeStream(streams, id)}: the earlier copy on this node ${outcome}`);
+}
+
 export function logDiscarded(
   logger: Logger,
   streams: LocalStreams | undefined,

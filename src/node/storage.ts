@@ -10,7 +10,7 @@ import { Distribution, secondsBuckets } from "../metrics/scraped-metrics.ts";
 import { metaGroup } from "../stream/meta-log.ts";
 import { checkJournalFits, lackOfInodes, lackOfMemory } from "./capacity.ts";
 import type { NodeContext } from "./context.ts";
-import { logCorruption, logDiscarded } from "./log-texts.ts";
+import { logCorruption, logDiscarded, logQuarantined } from "./log-texts.ts";
 
 export interface Storage {
   readonly folder: DataFolder;
@@ -36,6 +36,7 @@ export async function openStorage(context: NodeContext): Promise<Storage> {
     progress: (done, all) => status.progress(`${done} of ${all} streams recovered`),
     onCorruption: (id, why) => logCorruption(logger, status.streams, id, why),
     onDiscarded: (id, range) => logDiscarded(logger, status.streams, id, range),
+    onQuarantined: (id, kept) => logQuarantined(logger, status.streams, id, kept),
   });
   disposal.defer("storage", () => folder.close());
   // This ends the waits of the start.

@@ -11,6 +11,7 @@ import type { Hash } from "../host/hash.ts";
 import { createFile, readAt, withFile, writeSynced } from "../log/disk/files.ts";
 import type { FolderId } from "../log/format/folder-id.ts";
 import { isSegmentFile, parseSegmentName, segmentName } from "../log/format/format.ts";
+import { nextQuarantineName, unflushedFileName } from "../log/recovery/log-quarantine.ts";
 import { checkId } from "./check/id-check.ts";
 import type { JournaledBatches } from "./check/journal-check.ts";
 import type { CheckedLog } from "./check/log-check.ts";
@@ -41,8 +42,7 @@ export class Quarantine {
    * @param path The data folder.
    */
   static async make(disk: Disk, path: string): Promise<Quarantine> {
-    const there = ((await disk.list(`${path}/aside`)) ?? []).map(Number).filter(Number.isInteger);
-    const name = `aside/${Math.max(0, ...there) + 1}`;
+    const name = await nextQuarantineName(disk, path);
     await disk.makeFolder(`${path}/${name}`);
     await disk.syncFolder(`${path}/aside`);
     await disk.syncFolder(path);
@@ -128,7 +128,7 @@ export class Quarantine {
     for (let index = firstIndex; index < journaled.endIndex; index++) {
       for (const { batch } of await journaled.at(index)) parts.push(batch.header, batch.payload);
     }
-    if (parts.length > 0) await this.write(`${folder}/from-journal`, parts);
+    if (parts.length > 0) await this.write(`${folder}/${unflushedFileName}`, parts);
   }
 
   /** Creates the parent folders of a quarantined file, and returns its path. */

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { existsSync } from "node:fs";
 import { describe, test } from "node:test";
 import { openFolder, temporaryFolder } from "../../test/support/data-folder.ts";
 import { idleMachine } from "../../test/support/replica-node.ts";
@@ -15,6 +16,7 @@ import { TailraceError } from "../model/errors.ts";
 import { defaultLimits } from "../model/limits.ts";
 import { lanSettings, replicaId } from "../raft/types.ts";
 import { builtInSettings } from "../stream/settings.ts";
+import type { StoredStream } from "../wire/catalogue.ts";
 import { decodeVoters, encodeVoters, type StoredReplica } from "../wire/checkpoint.ts";
 import { creationOf } from "./checkpoints.ts";
 import { ClusterReplicas, newGroup } from "./cluster-replicas.ts";
@@ -43,7 +45,8 @@ async function logsOf(
   instead: (folder: DataFolder) => Partial<DataFolder>,
   others: readonly StoredReplica[] = [second],
 ) {
-  const own = await openFolder(temporaryFolder());
+  const path = temporaryFolder();
+  const own = await openFolder(path);
   const creation = creationOf(state, 0, [replicaOf(replicaId("1", hexOf(own.diskId), 0)), ...others]);
   await own.create(newGroup({ group, creation, appendTimeMicros: 1 })).made;
   const folder = replaced(own, instead(own));
@@ -62,7 +65,7 @@ async function logsOf(
   });
   const never = () => Promise.reject(new Error("no test asks for it"));
   const callbacks = { place: () => [], endLog: never, rebuilt: () => {}, repairFailed: () => {}, left: () => {} };
-  const guard = { allows: true };
+  const guard = { allows: true, isCatalogueCurrent: true };
   const logs = new ClusterReplicas({
     driver,
     folder,
@@ -71,8 +74,13 @@ async function logsOf(
     isHeldElsewhere: () => guard.allows,
     ...callbacks,
   });
+  Object.defineProperty(logs, "isCatalogueCurrent", { get: () => guard.isCatalogueCurrent });
   const stream = { id: group, createdMicros: 1, creation, nodes: ["1", "2"], isDeleting: false };
-  return { logs, driver, stream, broken, guard };
+  return { logs, driver, stream, broken, guard, path };
+}
+
+function withCorruptLog(folder: DataFolder): Partial<DataFolder> {
+  return { log: (id) => replaced(present(folder.log(id), "it was made"), { corruption: "a byte is another" }) };
 }
 
 /** A proxy of `target` with some properties replaced. */
@@ -227,6 +235,34 @@ describe("ClusterReplicas", () => {
       guard.allows = allows;
       await logs.prepare([stream]);
       assert.equal(driver.options.folder.log(group)?.generation, allows ? 1 : 0);
+    }
+    driver.stop();
+  });
+
+  test("a copy that a recovery may have given up is quarantined, and any other is deleted", async () => {
+    const branches = [{ offset: 0, micros: 1 }];
+    const kept: boolean[] = [];
+    for (const replace of [
+      (logs: ClusterReplicas, stream: StoredStream) => logs.discard({ ...stream, branches }),
+      (logs: ClusterReplicas, stream: StoredStream) => logs.prepare([{ ...stream, branches }]),
+      (logs: ClusterReplicas, stream: StoredStream) => logs.prepare([stream]),
+      (logs: ClusterReplicas, stream: StoredStream) => logs.leave({ ...stream, branches }),
+    ]) {
+      const { logs, driver, stream, path } = await logsOf(withCorruptLog);
+      await replace(logs, stream);
+      assert.equal(driver.options.folder.log(group)?.generation, 1);
+      kept.push(existsSync(`${path}/aside/1/groups/${group}/1/from-journal`));
+      driver.stop();
+    }
+    assert.deepEqual(kept, [true, true, false, false]);
+  });
+
+  test("a corrupt log is kept until the catalogue shows whether its stream was recovered", async () => {
+    const { logs, driver, stream, guard } = await logsOf(withCorruptLog);
+    for (const isCurrent of [false, true]) {
+      guard.isCatalogueCurrent = isCurrent;
+      await logs.prepare([stream]);
+      assert.equal(driver.options.folder.log(group)?.generation, isCurrent ? 1 : 0);
     }
     driver.stop();
   });

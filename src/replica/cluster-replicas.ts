@@ -103,8 +103,10 @@ export class ClusterReplicas implements Replicas {
     const { folder, rebuilt } = this.#options;
     for (const stream of streams) {
       if (!this.#needsRebuild(stream) || !this.#mayDiscard(stream)) continue;
-      const { id } = stream;
-      const rebuilding = folder.rebuild(groupOf(stream)).then(() => {
+      const { id, branches, soleVoter } = stream;
+      // After a loss, even a majority of the stream's new voters may lack records that this log has.
+      const quarantines = (branches ?? soleVoter) !== undefined;
+      const rebuilding = folder.rebuild(groupOf(stream), undefined, { quarantines }).then(() => {
         this.#beyondRepair.delete(id);
         rebuilt(id);
       });
@@ -231,7 +233,7 @@ export class ClusterReplicas implements Replicas {
   async discard(stream: StoredStream): Promise<void> {
     const why = "the stream was recovered from another copy";
     await this.#whileClosed(stream.id, why, async () => {
-      await this.#options.folder.rebuild(groupOf(stream), why);
+      await this.#options.folder.rebuild(groupOf(stream), why, { quarantines: true });
     });
   }
 
@@ -298,7 +300,9 @@ export class ClusterReplicas implements Replicas {
     const { folder, isHeldElsewhere } = this.#options;
     const { generation } = present(folder.log(id), `group ${id} is here`);
     const isGivenUp = soleVoter?.replica === this.#self({ generation: generation + 1 });
-    return isGivenUp || (isHeldElsewhere?.(id) ?? true);
+    if (isGivenUp || isHeldElsewhere === undefined) return true;
+    // An outdated entry may lack a recovery, and the log would be deleted instead of quarantined.
+    return isHeldElsewhere(id) && this.isCatalogueCurrent;
   }
 
   #isSoleVoter({ note, generation }: GroupLog): boolean {

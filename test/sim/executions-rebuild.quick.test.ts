@@ -5,7 +5,9 @@
 import assert from "node:assert/strict";
 import { describe } from "node:test";
 import type { GroupLog, NewGroup } from "../../src/log/state/types.ts";
+import { NoSpaceError } from "../../src/model/disk-errors.ts";
 import { TailraceError } from "../../src/model/errors.ts";
+import { FileNode } from "../../src/sim/file-node.ts";
 import {
   allSurvives,
   append,
@@ -18,10 +20,12 @@ import {
   type Machine,
   nothingSurvives,
   type OpenProcess,
+  readAll,
   segmentPath,
   watch,
 } from "./support/machine.ts";
 import { flip } from "./support/planted.ts";
+import { bytesOf } from "./support/ring-load.ts";
 import { calls } from "./support/scripted-disk.ts";
 
 const batch0: NewGroup = {
@@ -189,4 +193,93 @@ describe("a rebuilt log", () => {
       { variants: Array.from({ length: deathsMax }, (_, call) => call) },
     );
   }
+});
+
+describe("a quarantined log", () => {
+  const quarantines = { quarantines: true };
+  const segment = segmentPath().slice(segmentPath().lastIndexOf("/") + 1);
+  /** An upper bound for the disk calls of a rebuild with a quarantine. */
+  const callsMax = 40;
+
+  /** A log with a segment and unflushed batches, and the bytes of all its batches. */
+  async function written(machine: Machine) {
+    const opened = await machine.open();
+    await append(opened.log, "a", large);
+    await appendAll(opened.log, ["b", "c"]);
+    const bytes = Buffer.concat((await readAll(opened.log)).flatMap(({ header, payload }) => [header, payload]));
+    return { ...opened, bytes };
+  }
+
+  /** The segment and the unflushed batches in the newest quarantine. */
+  async function quarantined(machine: Machine): Promise<Buffer> {
+    const folder = `${dataFolder}/aside/${(await names(machine, "aside")).sort().at(-1)}/groups/1/1`;
+    const parts = [`${folder}/${segment}`, `${folder}/from-journal`].map((path) => {
+      const file = machine.disk.find(path);
+      return file instanceof FileNode ? bytesOf(machine, path, 0, file.size) : new Uint8Array(0);
+    });
+    return Buffer.concat(parts);
+  }
+
+  for (const [what, survives] of [
+    ["nothing", nothingSurvives],
+    ["all", allSurvives],
+  ] as const) {
+    execution(
+      `keeps all its batches if the node dies at any call, and ${what} of the unsynced data survives`,
+      async (machine, call) => {
+        const { folder, disk, bytes } = await written(machine);
+        let calls = 0;
+        let isDead = false;
+        disk.after(
+          () => calls++ === call,
+          () => {
+            isDead = true;
+            machine.powerCut(survives);
+          },
+        );
+        const rebuilding = watch(folder.rebuild(batch0, undefined, quarantines));
+        await machine.until("the operation has ended", () => isDead || rebuilding.outcome !== "waits");
+        assert.ok(call < callsMax - 1 || !isDead, "a rebuild makes more disk calls than callsMax");
+        if (!isDead) machine.powerCut(survives);
+        const again = await machine.open();
+        if (again.log.generation === 0) {
+          assert.deepEqual(await labels(again.log), ["a", "b", "c"]);
+          await again.folder.rebuild(batch0, undefined, quarantines);
+        }
+        assert.deepEqual([await quarantined(machine), await names(machine, "groups/1")], [bytes, []]);
+      },
+      { variants: Array.from({ length: callsMax }, (_, call) => call) },
+    );
+  }
+
+  execution("keeps its segments if the disk has no space for its unflushed batches", async (machine) => {
+    const { folder, disk, bytes } = await written(machine);
+    disk.reject(calls("write", `${dataFolder}/groups/`));
+    assert.equal((await folder.rebuild(batch0, undefined, quarantines)).generation, 1);
+    const kept = await quarantined(machine);
+    assert.ok(kept.length > large && kept.equals(bytes.subarray(0, kept.length)));
+  });
+
+  execution("is deleted if the disk has no space for a folder", async (machine) => {
+    const { folder } = await written(machine);
+    machine.fill();
+    assert.equal((await folder.rebuild(batch0, undefined, quarantines)).generation, 1);
+    assert.deepEqual([await names(machine, "aside"), await names(machine, "groups/1")], [[], []]);
+  });
+
+  execution(
+    "loses nothing while too many files are open",
+    async (machine, failing) => {
+      const { folder, disk, bytes } = await written(machine);
+      const syncFolder = disk.syncFolder.bind(disk);
+      disk.syncFolder = (path) =>
+        path.endsWith(failing) ? Promise.reject(new NoSpaceError("too many open files", "EMFILE")) : syncFolder(path);
+      const isReplaced = await folder.rebuild(batch0, undefined, quarantines).then(Boolean, () => false);
+      await folder.close();
+      const again = await machine.open();
+      if (!isReplaced) await again.folder.rebuild(batch0, undefined, quarantines);
+      assert.deepEqual([again.folder.log(1)?.generation, await quarantined(machine)], [1, bytes]);
+    },
+    { variants: ["/groups/1/1", "/aside"] },
+  );
 });

@@ -15,6 +15,7 @@ import { truncateFiles } from "../segments/segment-truncation.ts";
 import { type LogState, logStateOf, setEnd } from "../state/log-state.ts";
 import type { SegmentSize } from "../state/types.ts";
 import { UnflushedBatches } from "../state/unflushed.ts";
+import type { LogQuarantine } from "./log-quarantine.ts";
 import { recoverSegments, removeLeftovers } from "./segment-recovery.ts";
 import { scanSegments } from "./segment-scan.ts";
 
@@ -46,6 +47,7 @@ export interface RecoveryInput {
   /** Reads bytes of the journal. */
   readonly read: (ringPosition: number, bytes: number) => Promise<Uint8Array>;
   readonly clean: boolean;
+  readonly quarantine: LogQuarantine;
   /** See `DataFolderOptions`. */
   readonly idsFrom: number | undefined;
   readonly progress: ((done: number, all: number) => void) | undefined;
@@ -140,8 +142,9 @@ function olderJournal(file: string): DataFolderError {
   );
 }
 
-async function removeOldFiles({ disk, groupsFolder }: RecoveryInput, log: StoppedLog): Promise<number> {
-  await removeOtherLogs(disk, `${groupsFolder}/${log.group}`, log.logNumber);
+async function removeOldFiles(input: RecoveryInput, log: StoppedLog): Promise<number> {
+  const { disk } = input;
+  await removeOtherLogs(input, log.group, log.logNumber);
   // rule remove-leftovers-after-clean-stop: a power failure can bring removed files back, even after a clean stop
   return await removeLeftovers(disk, log.folder, log.leftovers);
 }
@@ -172,7 +175,7 @@ async function recoverLog(input: RecoveryInput, group: number, replayed: Replaye
     const header = await input.read(unflushed.entry(index).ringPosition, batchHeader.bytes);
     return [header.slice(batchHeader.digestAt, batchHeader.bytes)];
   };
-  await removeOtherLogs(disk, `${input.groupsFolder}/${group}`, logNumber);
+  await removeOtherLogs(input, group, logNumber);
   // rule finish-truncation: a crash may have interrupted the truncation, and the scan below would bring the truncated
   // batches back. Truncating twice is harmless. If a file is missing, the scan reports it
   if (state.openTruncation) await truncateFiles(disk, folder, state.openTruncation);
@@ -191,10 +194,14 @@ async function recoverLog(input: RecoveryInput, group: number, replayed: Replaye
 }
 
 /** Removes the files of replaced logs, and of unfinished replacements. */
-async function removeOtherLogs(disk: Disk, groupFolder: string, logNumber: number): Promise<void> {
+async function removeOtherLogs(input: RecoveryInput, group: number, logNumber: number): Promise<void> {
+  const { disk, quarantine } = input;
+  const groupFolder = `${input.groupsFolder}/${group}`;
   for (const name of await numberedNames(disk, groupFolder)) {
+    if (name === String(logNumber)) continue;
+    if (await quarantine.isPrepared(group, Number(name))) await quarantine.move(group, Number(name));
     // rule remove-replaced-logs: a crash can leave the files of another log behind, and they would waste disk space
-    if (name !== String(logNumber)) await disk.remove(`${groupFolder}/${name}`);
+    await disk.remove(`${groupFolder}/${name}`);
   }
 }
 

@@ -474,9 +474,10 @@ export interface DataFolder {
    * result is a new replica, whose `generation` is one higher. Term, vote and floor are kept. Resolves when the new log
    * is durable and the old files are removed. Calls on the old `GroupLog` are rejected from then on.
    * @param why The cause given in the errors of the old log. The default says that the log was lost.
+   * @param options.quarantines Moves the old log to `aside/` instead, unless the disk is too full for that.
    * @throws {NoSpaceError} The disk is full. The old log is unchanged.
    */
-  rebuild(group: NewGroup, why?: string): Promise<GroupLog>;
+  rebuild(group: NewGroup, why?: string, options?: { readonly quarantines?: boolean }): Promise<GroupLog>;
   /** Deletes a group and its files. Resolves when the deletion is durable and the files are removed. */
   remove(group: number): Promise<void>;
   /**

@@ -18,7 +18,7 @@ const explanations = new Map([
   ["id.new", removedAtStart],
   [draftName, "from an interrupted repair. Run the repair again"],
   [repairedMarkerName, "lists repaired streams. They resume once the node has joined its cluster"],
-  ["aside", "files that a repair moved aside"],
+  ["aside", "files that a repair or a recovery has quarantined"],
 ]);
 
 /** Reports unexpected names at the top level of the folder. */

@@ -96,6 +96,18 @@ test("a group that was rewound sends the close again, but no record", async () =
   assert.deepEqual(world.delivered, ["done at 2", "done at 2"]);
 });
 
+test("a subscription to closes misses nothing when the records ahead of a rewound group are trimmed", async () => {
+  const world = await World.start();
+  await world.set("s", { events: "closes" });
+  await world.append("orders/1", "a", "b");
+  await world.close("orders/1");
+  const [group = assert.fail()] = await world.groups();
+  await Promise.all([world.context.groups.set(world.log, group, { nextOffset: 0 }, async () => 0), world.pass(0)]);
+  await Promise.all([world.streams.get("orders/1").trim(2), world.pass(0)]);
+  await world.takeOver();
+  assert.deepEqual([world.delivered, world.status("s").deleted], [["done at 2", "done at 2"], 0n]);
+});
+
 for (const events of ["closes", "both"] as const) {
   for (const isWitnessed of [true, false]) {
     test(`with "${events}", an unreported close that is deleted ${isWitnessed ? "under" : "before"} a sender is missed`, async () => {

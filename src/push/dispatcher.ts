@@ -115,6 +115,7 @@ export class Dispatcher {
   }
 
   add(worker: GroupWorker): void {
+    worker.wantsRecords = worker.isReplay || this.#subscription.events !== "closes";
     this.#workers.set(worker.streamId, worker);
     this.#open += worker.progress?.open ?? 0;
     this.#update(worker);

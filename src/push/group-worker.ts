@@ -132,6 +132,8 @@ export class GroupWorker implements Scheduled {
   readonly name: ConsumerGroupName;
   /** Whether the stream is the subscription's dead-letter stream. */
   readonly isReplay: boolean;
+  /** False for a subscription to closes, whose group meets records only if its stream has lost its close. */
+  wantsRecords = true;
   /** The highest log start that a read has reported. */
   logStart = 0;
   /** Undefined until the group exists. */
@@ -239,6 +241,11 @@ export class GroupWorker implements Scheduled {
     return isReported ? { reason: errorMessageOf(error), retryAtMs: untilMs } : undefined;
   }
 
+  /** The records that trims have removed before they were acknowledged. No trim removes a close. */
+  get trimmed(): number {
+    return this.wantsRecords ? (this.progress?.deleted ?? 0) : 0;
+  }
+
   /** The unacknowledged records, without the delayed ones. */
   get lag(): number {
     return this.#unacknowledged(Math.max(this.logStart, this.#fromOffset), this.#endWithClose);
@@ -256,10 +263,10 @@ export class GroupWorker implements Scheduled {
     firstOffset: number | undefined;
     finalEnd: number | undefined;
   }): number {
-    const { endOffset: storedEnd = 0, delayed = 0, deleted = 0 } = this.progress ?? {};
+    const { endOffset: storedEnd = 0, delayed = 0 } = this.progress ?? {};
     const endOffset = Math.max(this.#endWithClose, storedEnd, this.isReplay ? 0 : finalEnd);
     if (this.progress === undefined) return Math.max(endOffset - firstOffset, 0);
-    return this.#unacknowledged(this.#fromOffset, endOffset) + delayed + deleted;
+    return this.#unacknowledged(this.#fromOffset, endOffset) + delayed + this.trimmed;
   }
 
   #unacknowledged(startOffset: number, endOffset: number): number {

@@ -93,7 +93,7 @@ function totalsOf({ workers, orphans }: Dispatcher): Totals {
     totals.lag += worker.lag;
     totals.delayed += progress?.delayed ?? 0;
     totals.retrying += progress?.retrying ?? 0;
-    totals.deleted += progress?.deleted ?? 0;
+    totals.deleted += worker.trimmed;
     totals.retryAtMs = Math.min(totals.retryAtMs, worker.retryAtMs);
     totals.failure ??= worker.failure ?? (progress?.isDelayedMaxReached ? { reason: delayedMaxReached } : undefined);
   }

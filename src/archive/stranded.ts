@@ -168,6 +168,19 @@ export async function writeStrandedNotes(store: Store, streamId: number, all: St
   }
 }
 
+/** Removes pieces from the notes, because their log lists them again. A later trim must not leave them stranded. */
+export async function forgetStranded(store: Store, streamId: number, listed: ReadonlySet<string>): Promise<void> {
+  const noteKeys: string[] = [];
+  for await (const page of store.scan(`${archiveFolder}${streamId}/`))
+    noteKeys.push(...page.map(({ key }) => key).filter((key) => streamOfNote(key) !== undefined));
+  for (const noteKey of noteKeys) {
+    const note = await readStrandedNote(store, noteKey);
+    if (!note?.keys.some((key) => listed.has(key))) continue;
+    await writeStrandedNotes(store, streamId, { ...note, keys: note.keys.filter((key) => !listed.has(key)) });
+    await store.remove(noteKey);
+  }
+}
+
 /** The stream's id, if the key is that of a release. */
 export function streamOfRelease(key: string): number | undefined {
   const id = /^archive\/(\d{1,16})\/released-[0-9a-f]{64}$/.exec(key)?.[1];

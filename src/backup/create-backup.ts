@@ -23,6 +23,7 @@ import { concurrently } from "../base/concurrently.ts";
 import { counted, hex } from "../base/units.ts";
 import { branchedMicros } from "../model/branch.ts";
 import { consumersName, metaName } from "../model/stream-name.ts";
+import type { Gap } from "../stream/types.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import { featuresUpTo, firstLevel } from "../wire/features.ts";
 import { BackupError } from "./backup-error.ts";
@@ -38,6 +39,8 @@ interface Copied {
   readonly manifest: Manifest;
   /** The ids in the copied catalogue, also those of the streams that were not chosen. */
   readonly streamIds: ReadonlySet<number>;
+  /** The records that the backup lacks, because their streams no longer list them. */
+  readonly gaps: readonly (Gap & { readonly name: string })[];
 }
 
 const rangesAtOnce = 32;
@@ -142,7 +145,8 @@ async function copyLogs(
   // Consumers from before a loss would skip the records that came after it.
   await readOn(source, meta, seen);
   const hasBranched = streams.some(({ id }) => branchedMicros(seen.catalogue.get(id)?.branches ?? []) > beginMicros);
-  return hasBranched ? undefined : { manifest, streamIds };
+  const gaps = ranges.flatMap((range) => (range?.gap ? { name: range.name, ...range.gap } : []));
+  return hasBranched ? undefined : { manifest, streamIds, gaps };
 }
 
 /** @throws {NoLeaderError} Names all streams without a leader, so that one `--exclude` is enough. */

@@ -82,7 +82,7 @@ function gapText(survey: Survey, choice: PartChoice): string {
   const [part, { log }] = [keptPart(survey, choice), survey];
   if (log.archived === undefined || part === undefined || continuesArchive(log, part)) return "";
   const archived = rangeText({ firstOffset: log.archived.first?.offset, endOffset: endOf(log.archived).offset });
-  return `. The archived ${archived} stay readable, but reads fail after them, and the stream is not archived further, until you trim it to offset ${part.start.offset}`;
+  return `. The archived ${archived} stay readable, but reads fail after them, and the stream is not archived further, until you trim it to offset ${part.start.offset}, unless its archive has the missing records`;
 }
 
 function outcomeOf(survey: Survey, choice: PartChoice): string {

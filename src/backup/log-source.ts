@@ -16,6 +16,7 @@ import { positionAfter } from "../log/format/stored-batch.ts";
 import type { LogPosition } from "../log/state/types.ts";
 import { type ArchiveList, type ArchiveObject, endOf } from "../model/archive-list.ts";
 import { consumersName, metaName } from "../model/stream-name.ts";
+import type { Gap } from "../stream/types.ts";
 import { decodeList } from "../wire/archive-list.ts";
 import { fromPosition, optionalPosition, toPosition } from "../wire/position.ts";
 import { BackupError } from "./backup-error.ts";
@@ -34,6 +35,8 @@ export interface LogRange extends SegmentedRange {
   readonly bytes: number;
   /** Undefined if the archive has none of the stream's records. */
   readonly archived: ArchiveList | undefined;
+  /** Records that the cluster can't read, so the backup lacks them. */
+  readonly gap?: Gap;
 }
 
 type Request = Parameters<NodeClient["streams"]["readLog"]>[0] & { readonly name: string };
@@ -78,6 +81,8 @@ export class LogSource {
     const response = await this.#readLog(request, { isPatient }).catch(unlessDeleted);
     if (response === undefined) return undefined;
     const archived = response.archiveList.length === 0 ? undefined : decodeList(response.archiveList);
+    const startOffset = toPosition(response.gapStartOffset, "gap_start_offset");
+    const endOffset = toPosition(response.gapEndOffset, "gap_end_offset");
     return {
       id: toPosition(response.streamId, "stream_id"),
       name,
@@ -90,6 +95,7 @@ export class LogSource {
       segmentIndexes: response.segmentIndexes.map((index) => toPosition(index, "segment_indexes")),
       lastSegmentBytes: Number(response.lastSegmentBytes),
       archived,
+      ...(startOffset < endOffset && { gap: { startOffset, endOffset } }),
     };
   }
 

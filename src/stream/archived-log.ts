@@ -16,13 +16,14 @@ import {
   objectsIn,
 } from "../model/archive-list.ts";
 import type { StoredBatch } from "../model/batch.ts";
+import { hasLocalRetention } from "../model/stream-settings.ts";
 import type { Replica } from "../replica/replica.ts";
 import type { LogReadRequest } from "../replica/types.ts";
 import type { StreamFacts } from "../wire/control-kinds.ts";
 import { bytesOf } from "./retention.ts";
 import { readSlices } from "./slices.ts";
 import { belowLogStart, leftTheDisk, lostBeforeBase, noArchiveHere } from "./stream-errors.ts";
-import type { ArchivedPart, PageRange, ReadRequest, ReadResult } from "./types.ts";
+import type { ArchivedPart, Gap, PageRange, ReadRequest, ReadResult } from "./types.ts";
 
 /** A stream with the list of its archived pieces. */
 export interface ListedStream {
@@ -160,6 +161,14 @@ export class ArchivedLog {
 /** Whether the records below the base are all trimmed or archived. */
 export function isBaseExplained({ logStart, archive }: StreamFacts, base: Replica["base"]): boolean {
   return logStart >= base.offset || (archive !== undefined && endOf(archive).index >= base.index);
+}
+
+/** The records below a leader's base that are neither trimmed nor listed. */
+export function gapOf({ replica, machine }: HistoryLog): Gap | undefined {
+  const { archive, settings, logStart } = machine.facts;
+  if (archive === undefined && !hasLocalRetention(settings)) return undefined;
+  if (replica === undefined || isBaseExplained(machine.latestFacts, replica.base)) return undefined;
+  return { startOffset: Math.max(archive ? endOf(archive).offset : 0, logStart), endOffset: replica.base.offset };
 }
 
 /** For a base above the state machine's log start: whether the records below the base are gone. */

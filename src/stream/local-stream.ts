@@ -17,7 +17,7 @@ import type { StreamSettings, VersionedSettings } from "../model/stream-settings
 import type { Replica } from "../replica/replica.ts";
 import { controlKinds, type StateChange } from "../wire/control-kinds.ts";
 import { appendRecords } from "./append-records.ts";
-import { ArchivedLog, type ArchiveReads, archivedPartOf, checkBaseExplained } from "./archived-log.ts";
+import { ArchivedLog, type ArchiveReads, archivedPartOf, checkBaseExplained, gapOf } from "./archived-log.ts";
 import type { RetainedStream } from "./retention-schedule.ts";
 import { readSlices } from "./slices.ts";
 import { readSnapshot } from "./snapshots.ts";
@@ -332,7 +332,8 @@ export class LocalStream implements Stream, RetainedStream {
     if (this.log.machine.facts.archive !== archive) return await this.extent();
     const segments = replica?.segmentSizes().filter(({ firstIndex }) => firstIndex < end.index) ?? [];
     const kept = archive?.first !== undefined && endOf(archive).offset > logStart ? archive : undefined;
-    return { baseIndex, storedBytes: replica?.storedBytes ?? 0, segments, archive: kept, ...end };
+    const gap = gapOf(this.log);
+    return { baseIndex, storedBytes: replica?.storedBytes ?? 0, segments, archive: kept, ...(gap && { gap }), ...end };
   }
 
   async readPage(range: PageRange): Promise<ArchivePage> {

@@ -359,11 +359,21 @@ export function noArchiveHere(name: string): HistoryUnknownError {
   return new HistoryUnknownError("not_ready", words, { stream: name, retryAfterMs: 1000 });
 }
 
-export function lostBeforeBase(name: string, startOffset: number, baseOffset: number): ArchiveDamageError {
+/** @param obstacle Why the leader can't list the records again. A reader doesn't know that. */
+export function lostBeforeBase(
+  name: string,
+  startOffset: number,
+  baseOffset: number,
+  obstacle?: string,
+): ArchiveDamageError {
+  const gap = `offsets ${startOffset} to ${baseOffset - 1} are neither on the disk nor in the list of its archive`;
+  const begin = obstacle
+    ? "Restore"
+    : 'They return by themselves if the archive has them all. If "tailrace archive status" reports a loss, restore';
   const words = {
     what: `Stream "${name}" has lost records`,
-    why: `offsets ${startOffset} to ${baseOffset - 1} are neither on the disk nor in the list of its archive`,
-    todo: `Restore a backup. To give up all records below offset ${baseOffset} instead, trim the stream there`,
+    why: obstacle ? `${gap}, and ${obstacle}` : gap,
+    todo: `${begin} a backup, or copy what is left with "tailrace archive salvage". To give up all records below offset ${baseOffset} instead, trim the stream there`,
   };
   return new ArchiveDamageError("damaged", words, { stream: name, needsArchive: true });
 }

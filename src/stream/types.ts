@@ -301,6 +301,13 @@ export interface LogExtent {
   readonly segments: readonly SegmentSize[];
   /** The list of archived pieces at `index`. Undefined if it has no record from the log start on. */
   readonly archive: ArchiveList | undefined;
+  readonly gap?: Gap;
+}
+
+/** Records that are not trimmed, but are neither on the disk nor in the list of archived pieces. */
+export interface Gap {
+  readonly startOffset: number;
+  readonly endOffset: number;
 }
 
 export interface PageRange {

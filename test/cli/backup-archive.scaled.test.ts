@@ -364,13 +364,17 @@ test("a restore that loses the records after the archived ones reports the gap, 
     .filter((file) => !file.includes("/logs/0/"))
     .sort((a, b) => fs.statSync(b).size - fs.statSync(a).size);
   fs.rmSync(lost);
-  const { client, stdout } = await restoredAt(archive, archive, "--accept-loss");
+  const { client, stdout, url } = await restoredAt(archive, archive, "--accept-loss");
   assert.match(stdout, /keeps offsets 16 to 17, and loses offsets 12 to 15.* archived offsets 0 to 11 stay readable/);
   const offsets: number[] = [];
   await assert.rejects(async () => {
     for await (const { offset } of client.stream("s").read()) offsets.push(offset);
   }, /offsets 12 to 15 are neither on the disk nor in the list/);
   assert.equal(offsets.length, 12);
+  const backup = await run(url, ["backup", newPath(), "--json"]);
+  assert.deepEqual(JSON.parse(backup.stdout).gaps, [{ name: "s", startOffset: 12, endOffset: 16 }]);
+  assert.match(backup.stderr, /The backup lacks offsets 12 to 15 of stream "s"/);
+  assert.match((await run(url, ["archive", "check"])).stderr, /checked 3 objects .*: 1 gap\. .*archive salvage/);
   await client.services.streams.trimStream({ name: "s", logStart: 16n });
   assert.deepEqual(await valuesOf(client, "s"), ["16:s 2", "17:s 3"]);
 

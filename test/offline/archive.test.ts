@@ -59,6 +59,21 @@ test("a repair warns if it drops the list of archived records", async () => {
   assert.match(stdout, /doesn't list offsets 0 to 8\. If they are archived, they become unreachable/);
 });
 
+test("after a repair has shortened the list, the node lists the archived records again", async () => {
+  const { data, archive } = copyOfNode();
+  const node = await startWithArchive(archive, data);
+  await fillArchived(node.client, "s", 8);
+  const { id, archive: part } = (await node.client.services.streams.getStream({ name: "s" })).stream ?? assert.fail();
+  const evicted = (await valuesOf(node.client, "s")).slice(0, Number(part?.localStart));
+  await node.end("SIGTERM");
+  fs.truncateSync(path.join(data, segmentsOf(data, Number(id))[0] ?? ""), 100_000);
+  assert.match(await runOk("", ["repair", data, "--accept-loss"]), /doesn't list offsets/);
+  const { client } = await startWithArchive(archive, data);
+  const archivedEnd = async () => (await client.services.streams.getStream({ name: "s" })).stream?.archive?.endOffset;
+  await until(async () => Number(await archivedEnd()) >= evicted.length);
+  assert.deepEqual(await valuesOf(client, "s"), evicted);
+});
+
 test("a repair names the offsets before the disk's first segment if the whole journal is gone", async () => {
   const { data } = copyOfNode();
   fs.rmSync(path.join(data, "journal"), { recursive: true });

@@ -398,6 +398,35 @@ describe("evictions", () => {
     await cluster.readEverywhere(ledger);
     assert.equal(cluster.problems(ledger), "");
   });
+
+  directed("a list that ends before the base gets its pieces back, once all of them are intact", async (cluster) => {
+    const ledger = await cluster.archived(20);
+    const older = cluster.list(ledger);
+    await cluster.fill(ledger, 40);
+    await cluster.untilEvicted(ledger);
+    const [stream, whole, keys] = [cluster.stream(ledger), cluster.list(ledger), await cluster.listedKeys(ledger)];
+    const isInGap = (key: string) => (rangeOfKey(key)?.startIndex ?? 0) > endOf(older).index;
+    const key = keys.find((each) => isInGap(each) && !each.endsWith(".page")) ?? assert.fail();
+    const object = cluster.store.objects.get(key) ?? assert.fail();
+    const hasNote = () => [...cluster.store.objects.keys()].some((each) => streamOfNote(each) !== undefined);
+
+    cluster.store.objects.set(key, { ...object, bytes: object.bytes.map((byte, at) => (at === 130 ? ~byte : byte)) });
+    await stream.changes.recordArchived({ ...older, version: whole.version + 1 });
+    cluster.store.requests.length = 0;
+    await cluster.until("a survey has noted the pieces", hasNote);
+    await cluster.wait(2_000);
+    assert.ok(cluster.problems(ledger).includes(`${key} is corrupt`), cluster.problems(ledger));
+    assert.equal(await cluster.outcomeAt(stream, endOf(older).offset), "damaged");
+    assert.equal(cluster.requests("GET").filter((each) => each === key).length, 1, "it pauses before the next attempt");
+
+    cluster.store.objects.set(key, object);
+    await cluster.until("the notes are gone", () => !hasNote(), 70_000);
+    assert.deepEqual(await cluster.listedKeys(ledger), keys);
+    await cluster.readEverywhere(ledger);
+    await cluster.trim(ledger, ledger.end);
+    await cluster.until("the pieces are deleted", () => !keys.some((each) => cluster.store.objects.has(each)));
+    assert.equal(cluster.problems(ledger), "");
+  });
 });
 
 describe("reads", () => {

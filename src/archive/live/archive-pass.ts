@@ -14,9 +14,10 @@ import type { LocalStream } from "../../stream/local-stream.ts";
 import { bytesOf, firstKept, offsetOf } from "../../stream/retention.ts";
 import { ArchiveDamageError, lostBeforeBase } from "../../stream/stream-errors.ts";
 import type { StreamFacts } from "../../wire/control-kinds.ts";
-import { listPieces, writeStrandedNotes } from "../stranded.ts";
+import { forgetStranded, listPieces, writeStrandedNotes } from "../stranded.ts";
 import type { ArchiveReader } from "./archive-reader.ts";
 import type { ArchiveContext } from "./context.ts";
+import { relist } from "./relisting.ts";
 import { basePositionOf, ensurePage, ensurePiece, upload } from "./upload.ts";
 
 /** Work that only the leader can do. */
@@ -79,14 +80,28 @@ export class ArchivePass {
     if (archive === undefined ? (await this.#uploadEnd(base)) === undefined : !isObsolete) return undefined;
     return async () => {
       // rule gap-stops-the-archive: the sweep would delete objects that may be the only copy of these records
-      if (!isBaseExplained(this.#facts, base))
-        throw lostBeforeBase(this.#stream.name, end?.offset ?? logStart, base.offset);
+      if (!isBaseExplained(this.#facts, base)) return await this.#closeGap();
       const start = end && end.index >= base.index ? end : await basePositionOf(this.#replica, end?.bytes ?? 0);
       if (start !== end && start.index !== base.index) return;
       // rule note-skipped-pieces: once they are below the list, they look like trimmed pieces of this log
       await this.#noteSkipped({ startIndex: end?.index ?? 0, endIndex: start.index });
       await this.#commit({ version: archive?.version ?? 0, start, entries: [], first: undefined });
     };
+  }
+
+  /** Lists the pieces up to the base again. @throws {ArchiveDamageError} Some are lost. */
+  async #closeGap(): Promise<void> {
+    const { archive, logStart } = this.#facts;
+    const { id, name, log } = this.#stream;
+    const baseOffset = this.#replica.base.offset;
+    // Without a list, clients have been told that the stream begins at the base.
+    if (archive === undefined) throw lostBeforeBase(name, logStart, baseOffset, "the log has lost that list");
+    const relisted = await relist(this.#context, log, this.#replica, archive);
+    if (typeof relisted === "string") throw lostBeforeBase(name, endOf(archive).offset, baseOffset, relisted);
+    await this.#commit(relisted.list);
+    // The list has no effect if another leader has committed one meanwhile.
+    if (this.#currentList?.version === archive.version + 1)
+      await forgetStranded(this.#context.store, id, relisted.keys);
   }
 
   /** The log has never listed a piece in this range. So any piece there is stranded, unless this process has sent it. */

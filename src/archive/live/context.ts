@@ -16,6 +16,8 @@ export interface ArchiveContext {
   readonly sizes: { readonly pieceBytes: number; readonly pageEntries: number; readonly sealedMinBytes: number };
   /** The keys of the pieces that this process has sent to the store, but has not listed yet. */
   readonly unlisted: WeakMap<Replica, Set<string>>;
+  /** Why the last attempt has not closed the gap after a stream's list. */
+  readonly gaps: WeakMap<Replica, { readonly why: string; readonly retryAtMs: number }>;
   readonly counts: ArchiveCounts;
   /** Receives the outcome of each activity: a message for the operator, or undefined after a success. */
   readonly report: (activity: Activity, problem: string | undefined) => void;

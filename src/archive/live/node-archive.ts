@@ -83,8 +83,8 @@ export class NodeArchive implements StreamArchive {
     const report = this.#report.bind(this);
     this.ownership = ownership;
     this.#options = options;
-    const unlisted = new WeakMap();
-    this.#context = { store, ownership, clock, time, pause, sizes, unlisted, counts: this.counts, report, broken };
+    const [unlisted, gaps, { counts }] = [new WeakMap(), new WeakMap(), this];
+    this.#context = { store, ownership, clock, time, pause, sizes, unlisted, gaps, counts, report, broken };
     this.#cache = new ObjectCache(this.#context, options.cacheBytes);
     this.#reader = new ArchiveReader(this.#context, this.#cache);
     this.#releases = new Releases(this.#context);

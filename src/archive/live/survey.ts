@@ -301,7 +301,10 @@ function overlapping(pieces: readonly KeyedPiece[]): Set<string> {
 }
 
 /** The pieces whose names chain up to one of a log's positions. They are the log's own history. */
-function ancestorsOf(positions: readonly { index: number; digest: string }[], pieces: readonly KeyedPiece[]) {
+export function ancestorsOf(
+  positions: readonly { index: number; digest: string }[],
+  pieces: readonly KeyedPiece[],
+): { keys: Set<string>; ranges: HeldRanges } {
   const [keys, ranges] = [new Set<string>(), new HeldRanges()];
   const byEnd = new Map(pieces.map((piece) => [linkOf(piece.endIndex, piece.endDigest), piece]));
   for (const { index, digest } of positions.toReversed()) {

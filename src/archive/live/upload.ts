@@ -174,7 +174,7 @@ async function batchesFrom(
   return batches;
 }
 
-function positionAfter(before: ArchivePosition, batch: StoredBatch): ArchivePosition {
+export function positionAfter(before: ArchivePosition, batch: StoredBatch): ArchivePosition {
   return {
     index: batch.index + 1,
     offset: batch.baseOffset + batch.recordCount,
@@ -185,7 +185,11 @@ function positionAfter(before: ArchivePosition, batch: StoredBatch): ArchivePosi
   };
 }
 
-async function withFullPages(context: ArchiveContext, streamId: number, list: ArchiveList): Promise<ArchiveList> {
+export async function withFullPages(
+  context: ArchiveContext,
+  streamId: number,
+  list: ArchiveList,
+): Promise<ArchiveList> {
   const page = fullPageOf(list, context.sizes.pageEntries);
   if (page === undefined) return list;
   const { object, bytes } = pageObjectOf(page);

@@ -45,6 +45,9 @@ const faultsHint =
   "Objects whose records are still on the disks are replaced before those leave. Copy the others from a backup, which has them under the same keys, and check again. " +
   'For one object, run "aws s3 cp BACKUP/KEY ARCHIVE/KEY". For all missing ones of a stream, run "rclone copy --ignore-existing BACKUP/archive/ID ARCHIVE/archive/ID". ' +
   'Without a backup, trim the streams past those offsets. That deletes the earlier records too, so first save them with "tailrace read"';
+const gapsHint =
+  'A gap closes by itself if the archive has all its objects, and this cluster owns it. If "tailrace archive status" reports a loss, copy the missing objects from an earlier backup. ' +
+  'Or run "tailrace archive salvage", save the records before the gap with "tailrace read", and trim the stream past the gap';
 
 /** Resolves with the exit code. */
 export function checkArchive(
@@ -54,27 +57,32 @@ export function checkArchive(
   exitOnSignals();
   return withArchive(options.server, async (client, services) => {
     const targets = await targetsOf(client, names);
-    const total = { objects: 0, bytes: 0, faults: 0, incomplete: 0 };
+    const total = { objects: 0, bytes: 0, faults: 0, gaps: 0, incomplete: 0 };
     for (const target of targets) {
       const checked = await checkStream(client, target);
       await printResult(options, checked, textOf(checked));
       total.objects += checked.objects;
       total.bytes += checked.bytes;
-      total.faults += checked.faults.length;
+      for (const { key } of checked.faults) total[key === undefined ? "gaps" : "faults"] += 1;
       total.incomplete += Number(checked.error !== undefined);
     }
     const { runs, outcome } = await reportStranded(services, options.prefix, names);
     if (runs.length > 0) notice(`${strandedHint}.`);
     for (const run of options.json ? runs : []) await printResult(options, strandedFacts(run), "");
-    const faults = total.faults + runs.length;
+    const found = [
+      ...(total.faults > 0 ? [counted(total.faults, "fault")] : []),
+      ...(total.gaps > 0 ? [counted(total.gaps, "gap")] : []),
+      ...(runs.length > 0 ? [counted(runs.flatMap(({ keys }) => keys).length, "stranded object")] : []),
+    ];
     const scope = `${counted(total.objects, "object")} (${formatBytes(total.bytes)}) of ${counted(targets.length, "stream")}`;
     const incomplete = total.incomplete === 0 ? "" : `; ${counted(total.incomplete, "stream")} could not be checked`;
-    const hint = total.faults === 0 ? "" : `. ${faultsHint}.`;
+    const hints = [...(total.faults > 0 ? [faultsHint] : []), ...(total.gaps > 0 ? [gapsHint] : [])];
+    const hint = hints.length === 0 ? "" : `. ${hints.join(". ")}.`;
     if (!options.json)
       notice(
-        `checked ${scope}: ${counted(faults, "fault")}${incomplete}${outcome === "complete" ? "" : "; stranded objects may be missed"}${hint}`,
+        `checked ${scope}: ${found.join(", ") || "0 faults"}${incomplete}${outcome === "complete" ? "" : "; stranded objects may be missed"}${hint}`,
       );
-    return faults + total.incomplete > 0 || outcome === "incomplete" ? exitCodes.failed : exitCodes.ok;
+    return found.length + total.incomplete > 0 || outcome === "incomplete" ? exitCodes.failed : exitCodes.ok;
   });
 }
 

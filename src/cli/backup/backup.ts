@@ -86,7 +86,7 @@ async function backUpAndPrune(place: string, options: BackupOptions, newHold: Ne
       },
       { isQuiet: json === true },
     );
-  const { manifest, streamIds, copiedBytes, replaced } = await withCluster(server, copy, { discovers: true });
+  const { manifest, streamIds, gaps, copiedBytes, replaced } = await withCluster(server, copy, { discovers: true });
   if (metricsFile !== undefined) await recordSuccess(metricsFile, labels, new Date());
   const print = (line: string) => standardOutput().write(`${line}\n`);
   if (!json) {
@@ -94,6 +94,12 @@ async function backUpAndPrune(place: string, options: BackupOptions, newHold: Ne
       `created backup ${manifest.name} in ${place}: ${contentOf(manifest)}, ${formatBytes(copiedBytes)} copied`,
     );
     if (replaced.length > 0) await print(`replaced ${counted(replaced.length, "damaged file")}`);
+  }
+  for (const { name, startOffset, endOffset } of gaps) {
+    const why = "they are neither on the disks nor in the stream's list of archived objects";
+    notice(
+      `The backup lacks offsets ${startOffset} to ${endOffset - 1} of stream "${name}": ${why}. An earlier backup may have them. Run "tailrace archive check".`,
+    );
   }
   const { removed = [], cold = [] } =
     keep === undefined ? {} : await prune(store, { newest: manifest, streamIds, earlier, keep });
@@ -103,7 +109,10 @@ async function backUpAndPrune(place: string, options: BackupOptions, newHold: Ne
       `${what}. --keep frees no space, because such a backup may need any file. ${coldHint}. Or delete those manifests.`,
     );
   }
-  if (json) await print(JSON.stringify({ ...jsonOf(manifest), copiedBytes, replaced, removed }));
+  if (json)
+    await print(
+      JSON.stringify({ ...jsonOf(manifest), copiedBytes, replaced, removed, ...(gaps.length > 0 && { gaps }) }),
+    );
   else for (const old of removed) await print(`removed backup ${old}`);
 }
 

@@ -7,7 +7,7 @@ import * as path from "node:path";
 import { create } from "@bufbuild/protobuf";
 import type { Logger } from "pino";
 import { ArchiveError, sentencesOf } from "../../../archive/archive-error.ts";
-import type { CheckedObjects, ObjectFault } from "../../../archive/live/check.ts";
+import type { CheckedObjects } from "../../../archive/live/check.ts";
 import {
   defaultCacheBytes,
   defaultSweepIntervalMs,
@@ -24,14 +24,13 @@ import { shared } from "../../../base/shared-run.ts";
 import { settlesWithin } from "../../../base/sleep.ts";
 import { hex } from "../../../base/units.ts";
 import type { Host } from "../../../host/host.ts";
-import { endOf, keptBytesOf } from "../../../model/archive-list.ts";
+import { keptBytesOf } from "../../../model/archive-list.ts";
 import { isBucket } from "../../../model/archive-location.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import type { Notice } from "../../../model/notice.ts";
-import { hasLocalRetention } from "../../../model/stream-settings.ts";
 import { type ArchiveView, archiveProbeMaxMs } from "../../../routing/archive-view.ts";
 import type { AgreedClock } from "../../../stream/agreed-clock.ts";
-import { isBaseExplained } from "../../../stream/archived-log.ts";
+import { gapOf } from "../../../stream/archived-log.ts";
 import type { LocalStream } from "../../../stream/local-stream.ts";
 import type { LocalStreams } from "../../../stream/local-streams.ts";
 import { firstLevel } from "../../../wire/features.ts";
@@ -248,7 +247,9 @@ export class ServedArchive implements ArchiveView {
     // The sweep may have followed a trim or a deletion in the meantime.
     await stream.confirm();
     const { logStart } = stream.log.machine.facts;
-    const all = [...faults, ...(nextIndex === undefined ? gapOf(stream) : [])];
+    const gap = nextIndex === undefined ? gapOf(stream.log) : undefined;
+    const unlisted = "neither on the disk nor in the stream's list of archived objects";
+    const all = gap ? [...faults, { ...gap, key: "", why: unlisted }] : faults;
     return create(CheckArchiveResponseSchema, {
       streamId: fromPosition(streamId),
       objects: fromPosition(objects),
@@ -379,15 +380,6 @@ export class ServedArchive implements ArchiveView {
     const hint = isBucket(this.#location) ? "Check the endpoint, the network and the credentials" : "Check its mount";
     throw new ArchiveError({ why: `${this.#location} has not answered within ${maxMs / 1000} s`, hint });
   }
-}
-
-/** The records below a leader's base that are neither trimmed nor listed. */
-function gapOf({ log: { replica, machine } }: LocalStream): ObjectFault[] {
-  const { archive, settings } = machine.facts;
-  if (archive === undefined && !hasLocalRetention(settings)) return [];
-  if (replica === undefined || isBaseExplained(machine.latestFacts, replica.base)) return [];
-  const why = "neither on the disk nor in the stream's list of archived objects";
-  return [{ key: "", startOffset: archive ? endOf(archive).offset : 0, endOffset: replica.base.offset, why }];
 }
 
 /** Converts the store's errors for an administrator. */

@@ -37,7 +37,7 @@ export async function readLog(api: ApiContext, request: ReadLogRequest, call: Ca
   if (level > 0 && startIndex === endIndex)
     throw invalidField("page_level", "the range is empty", "Give the page's start_index and end_index");
   const extentOf = async (stream: Stream) => {
-    const { baseIndex, index, digest, offset, storedBytes, segments, archive } = await stream.extent();
+    const { baseIndex, index, digest, offset, storedBytes, segments, archive, gap } = await stream.extent();
     return create(ReadLogResponseSchema, {
       streamId: fromPosition(stream.id),
       baseIndex: fromPosition(baseIndex),
@@ -48,6 +48,7 @@ export async function readLog(api: ApiContext, request: ReadLogRequest, call: Ca
       segmentIndexes: segments.map(({ firstIndex }) => fromPosition(firstIndex)),
       lastSegmentBytes: fromPosition(segments.at(-1)?.sizeBytes ?? 0),
       ...(archive && { archiveList: encodeList(archive) }),
+      ...(gap && { gapStartOffset: fromPosition(gap.startOffset), gapEndOffset: fromPosition(gap.endOffset) }),
     });
   };
   const batchesOf = async (stream: Stream) => {

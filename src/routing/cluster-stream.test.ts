@@ -77,6 +77,22 @@ function streamOf(
 
 const readFrom = (startOffset: number) => ({ startOffset, maxBytes: 1, controlBatches: false });
 
+test("a read at the archive's gap waits for the election in a dormant group, which shows that the gap is final", async () => {
+  const group = new ScriptedGroup();
+  const replica = group.replica ?? assert.fail();
+  const elect = () => {
+    Object.assign(replica, { hasAllCommitted: true });
+    group.lead();
+  };
+  Object.assign(replica, { isOnDemand: true, base: { index: 5, offset: 4 }, seekLeader: () => setImmediate(elect) });
+  group.commit(7, 5);
+  const { stream, log } = streamOf(group, {});
+  const start = { index: 0, offset: 0, term: 0, digest: new Uint8Array(32), appendTimeMicros: 0, bytes: 0 };
+  Object.assign(log.context, { mayBeArchived: () => true });
+  Object.assign(log.machine.facts, { archive: { version: 1, start, entries: [], first: undefined } });
+  await assert.rejects(stream.read(readFrom(0)), { reason: "damaged", todo: /tailrace archive salvage/ });
+});
+
 describe("a read on a follower", () => {
   test("past its end waits for the leader's read index", async () => {
     const group = new ScriptedGroup();

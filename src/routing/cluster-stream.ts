@@ -471,6 +471,8 @@ export class ClusterStream implements ServedStream {
         case "local":
           leaderless = undefined;
           last = await this.#tryHere(label, here);
+          if ("progress" in last && last.progress === "lacks history" && (await this.#awaitElection()))
+            last = await this.#tryHere(label, here);
           break;
         case "leader":
           leaderless = await this.#syncWithLeader();
@@ -523,6 +525,19 @@ export class ClusterStream implements ServedStream {
       if (log.replica === replica || this.deleted) throw this.#explain(label, error);
     }
     return { progress: "log moved" };
+  }
+
+  /**
+   * Only a leader can tell that records below its base are lost. Resolves with whether a group that had no leader has
+   * elected this node.
+   */
+  async #awaitElection(): Promise<boolean> {
+    const { replica } = this.#local.log;
+    if (!replica?.isOnDemand || replica.leadership.kind !== "unknown") return false;
+    const hasLeader = () => replica.leadership.kind !== "unknown";
+    const maxMs = withinDeadline(this.#requester, wakeMaxWaitMs);
+    await this.#context.waits.until(hasLeader, (listener) => replica.onLeadership(listener), maxMs);
+    return this.#route.isHere;
   }
 
   /**

@@ -62,6 +62,12 @@ export interface FirstKept {
   readonly appendTimeMicros: number;
 }
 
+/** Records that are not trimmed, but are neither on the disk nor in the list of archived pieces. */
+export interface Gap {
+  readonly startOffset: number;
+  readonly endOffset: number;
+}
+
 /** Must be false for a prefix of the positions, and true for the rest. */
 export type IsPast = (end: ArchivePosition) => boolean;
 export type ReadPage = (page: ArchiveObject) => Promise<ArchivePage>;

@@ -11,6 +11,7 @@ import {
   type ArchiveObject,
   type ArchivePage,
   endOf,
+  type Gap,
   keptBytesOf,
   keptStartOf,
   objectsIn,
@@ -23,7 +24,7 @@ import type { StreamFacts } from "../wire/control-kinds.ts";
 import { bytesOf } from "./retention.ts";
 import { readSlices } from "./slices.ts";
 import { belowLogStart, leftTheDisk, lostBeforeBase, noArchiveHere } from "./stream-errors.ts";
-import type { ArchivedPart, Gap, PageRange, ReadRequest, ReadResult } from "./types.ts";
+import type { ArchivedPart, PageRange, ReadRequest, ReadResult } from "./types.ts";
 
 /** A stream with the list of its archived pieces. */
 export interface ListedStream {

@@ -8,7 +8,7 @@
  */
 
 import type { CatalogueEvent } from "../catalogue/catalogue.ts";
-import type { ArchiveList, ArchivePage, EvictedEnd } from "../model/archive-list.ts";
+import type { ArchiveList, ArchivePage, EvictedEnd, Gap } from "../model/archive-list.ts";
 import type { ProducerPosition, StoredBatch } from "../model/batch.ts";
 import type { Branch } from "../model/branch.ts";
 import type { CloseReason } from "../model/close-reason.ts";
@@ -302,12 +302,6 @@ export interface LogExtent {
   /** The list of archived pieces at `index`. Undefined if it has no record from the log start on. */
   readonly archive: ArchiveList | undefined;
   readonly gap?: Gap;
-}
-
-/** Records that are not trimmed, but are neither on the disk nor in the list of archived pieces. */
-export interface Gap {
-  readonly startOffset: number;
-  readonly endOffset: number;
 }
 
 export interface PageRange {

@@ -33,7 +33,8 @@ async function loseMajority(cluster: Cluster, replicas: bigint) {
   await until(() => /The corrupt log of .* is kept|copying it again/.test(corrupt.output));
   assert.deepEqual(segmentsOf(corrupt.data, id), intact);
   await corrupt.ready();
-  return { corrupt, down };
+  const isQuarantined = () => intact.every((segment) => fs.existsSync(path.join(corrupt.data, "aside/1", segment)));
+  return { corrupt, down, isQuarantined };
 }
 
 async function recover(at: ClusterNode, lost: ClusterNode): Promise<string> {
@@ -64,10 +65,11 @@ test("a corrupt log is rebuilt only once a majority of intact copies is up", opt
 
 test("a recovery continues with the intact copy beside a corrupt one", options, () =>
   withCluster({ nodes: 3 }, async (cluster) => {
-    const { corrupt, down } = await loseMajority(cluster, 3n);
+    const { corrupt, down, isQuarantined } = await loseMajority(cluster, 3n);
     assert.match(await recover(corrupt, down), /^orders +\w +records from offset 10 on/m);
     await until(() => /copying it again/.test(corrupt.output));
     await assertContinuesAfter(corrupt, values);
+    assert.ok(isQuarantined());
   }),
 );
 
@@ -86,8 +88,10 @@ test("a repair saves the start of a corrupt last copy for the recovery", options
 
 test("without a repair, a recovery gives up a corrupt last copy, and says so", options, () =>
   withCluster({ nodes: 3 }, async (cluster) => {
-    const { corrupt, down } = await loseMajority(cluster, 2n);
+    const { corrupt, down, isQuarantined } = await loseMajority(cluster, 2n);
     assert.match(await recover(corrupt, down), /^orders +none +all records/m);
     await assertContinuesAfter(corrupt, []);
+    assert.ok(isQuarantined());
+    await until(() => /the earlier copy on this node is now in aside\/1/.test(corrupt.output));
   }),
 );

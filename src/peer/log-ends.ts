@@ -4,7 +4,8 @@
  */
 import { createClient, type ServiceImpl, type Transport } from "@connectrpc/connect";
 import { present } from "../base/assert.ts";
-import type { Cursor, EndsPage, EndsRequest } from "../replica/log-ends.ts";
+import type { ChangeCursor } from "../model/change-cursor.ts";
+import type { EndsPage, EndsRequest } from "../replica/log-ends.ts";
 import { PeerService } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
 import { inCluster } from "./peer-call.ts";
@@ -54,10 +55,10 @@ export async function askLogEnds(
   return { disk, cursor: cursorIn(page), ends: groups.map(endAt), nextGroup };
 }
 
-export function cursorIn({ startedUs, change }: { startedUs: bigint; change: bigint }): Cursor {
+export function cursorIn({ startedUs, change }: { startedUs: bigint; change: bigint }): ChangeCursor {
   return { startedMicros: toPosition(startedUs, "started_us"), change: toPosition(change, "change") };
 }
 
-export function cursorMessage({ startedMicros, change }: Cursor) {
+export function cursorMessage({ startedMicros, change }: ChangeCursor) {
   return { startedUs: fromPosition(startedMicros), change: fromPosition(change) };
 }

@@ -4,9 +4,10 @@
  */
 
 import type { ServiceImpl } from "@connectrpc/connect";
+import type { ChangeCursor } from "../model/change-cursor.ts";
 import { callPeer, itself, type Peers } from "../routing/peers.ts";
 import type { Quotas } from "../stream/quotas/quotas.ts";
-import type { SizeCursor, SizePeers } from "../stream/quotas/size-poll.ts";
+import type { SizePeers } from "../stream/quotas/size-poll.ts";
 import { PeerService } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
 import { cursorIn, cursorMessage } from "./log-ends.ts";
@@ -35,7 +36,7 @@ export function sizesService(
   };
 }
 
-export async function askSizes(peers: Peers, node: string, after: SizeCursor): ReturnType<SizePeers["ask"]> {
+export async function askSizes(peers: Peers, node: string, after: ChangeCursor): ReturnType<SizePeers["ask"]> {
   const request = { clusterId: peers.clusterId, ...cursorMessage(after) };
   const options = { requester: itself, timeoutMs, signal: new AbortController().signal };
   try {

@@ -5,8 +5,9 @@
  *   streams cost no traffic.
  * @module
  */
+import type { ChangeCursor } from "../model/change-cursor.ts";
 import { diskOf, endsBefore, type LogEnd, type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
-import type { Cursor, EndsPage, EndsRequest, GroupEnd } from "../replica/log-ends.ts";
+import type { EndsPage, EndsRequest, GroupEnd } from "../replica/log-ends.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
 
 /** Throws if the node doesn't respond. */
@@ -21,7 +22,7 @@ export interface ComparisonOptions {
 
 export class Comparison {
   readonly #options: ComparisonOptions;
-  readonly #cursors = new Map<NodeId, Cursor>();
+  readonly #cursors = new Map<NodeId, ChangeCursor>();
   readonly #disks = new Map<NodeId, string>();
   /** For each group in which this node was behind: the furthest end that another node has. */
   readonly #targets = new Map<number, LogEnd>();
@@ -33,7 +34,7 @@ export class Comparison {
   /** Resolves with whether the node has answered. */
   async compareWith(node: NodeId): Promise<boolean> {
     const since = this.#cursors.get(node);
-    let first: Cursor | undefined;
+    let first: ChangeCursor | undefined;
     for (let fromGroup: number | undefined = 0; fromGroup !== undefined; ) {
       const page: EndsPage | undefined = await this.#options.ask(node, { since, fromGroup }).catch(() => undefined);
       if (page === undefined) return false;

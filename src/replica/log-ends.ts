@@ -2,14 +2,9 @@
  * Reports where this node's logs end, so that other nodes can compare theirs (`placement/comparison.ts`).
  * @module
  */
+import type { ChangeCursor } from "../model/change-cursor.ts";
 import type { LogEnd } from "../raft/types.ts";
 import type { RaftDriver } from "./raft-driver.ts";
-
-/** A moment in the life of a process. */
-export interface Cursor {
-  readonly startedMicros: number;
-  readonly change: number;
-}
 
 export interface GroupEnd extends LogEnd {
   readonly group: number;
@@ -17,7 +12,7 @@ export interface GroupEnd extends LogEnd {
 
 export interface EndsRequest {
   /** If this is a cursor of the responding process, logs that haven't changed since then are left out. */
-  readonly since: Cursor | undefined;
+  readonly since: ChangeCursor | undefined;
   readonly fromGroup: number;
 }
 
@@ -25,7 +20,7 @@ export interface EndsPage {
   /** The node and its disk, as `NODE/DISK`. */
   readonly disk: string;
   /** When the page was made. */
-  readonly cursor: Cursor;
+  readonly cursor: ChangeCursor;
   readonly ends: readonly GroupEnd[];
   /** Where the next page begins. Undefined on the last page. */
   readonly nextGroup: number | undefined;

@@ -13,13 +13,14 @@ import { counted } from "../../base/units.ts";
 import type { CatalogueView } from "../../catalogue/catalogue.ts";
 import type { Clock } from "../../host/clock.ts";
 import { batchHeaderBytes } from "../../model/batch.ts";
+import type { ChangeCursor } from "../../model/change-cursor.ts";
 import { TailraceError } from "../../model/errors.ts";
 import { isPerStream, type Quota, type QuotaUsage, quotaPattern } from "../../model/quota.ts";
 import { quotaLimits } from "../../model/quota-limits.ts";
 import type { StreamSettings } from "../../model/stream-settings.ts";
 import { QuotaBounds } from "./bounds.ts";
 import { type Account, type Entry, Ledger, type QuotaLog, type SizePage } from "./ledger.ts";
-import { type SizeCursor, type SizePeers, SizePoll } from "./size-poll.ts";
+import { type SizePeers, SizePoll } from "./size-poll.ts";
 
 export interface QuotasOptions {
   readonly clock: Clock;
@@ -73,7 +74,7 @@ export class Quotas {
   }
 
   /** Answers another node's poll. */
-  sizesAfter({ startedMicros, change }: SizeCursor): SizePage & SizeCursor {
+  sizesAfter({ startedMicros, change }: ChangeCursor): SizePage & ChangeCursor {
     const page = this.#ledger.sizesAfter(startedMicros === this.#startedMicros ? change : 0);
     return { ...page, startedMicros: this.#startedMicros };
   }

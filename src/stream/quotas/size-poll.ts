@@ -4,19 +4,14 @@
  */
 
 import { shared } from "../../base/shared-run.ts";
+import type { ChangeCursor } from "../../model/change-cursor.ts";
 import type { Account, Ledger, SizePage, SizeReport } from "./ledger.ts";
-
-/** A position in a node's changes. It is valid only for the process that started at this time. */
-export interface SizeCursor {
-  readonly startedMicros: number;
-  readonly change: number;
-}
 
 export interface SizePeers {
   /** The other voters that may be up. Observers admit no appends. */
   nodes(): readonly string[];
   /** Resolves with undefined if the node doesn't answer. */
-  ask(node: string, after: SizeCursor): Promise<(SizePage & SizeCursor) | undefined>;
+  ask(node: string, after: ChangeCursor): Promise<(SizePage & ChangeCursor) | undefined>;
 }
 
 const beginning = { startedMicros: 0, change: 0 };
@@ -30,7 +25,7 @@ export class SizePoll {
   peers: SizePeers | undefined;
   readonly #ledger: Ledger;
   readonly #catalogueEnd: () => number;
-  #cursors = new Map<string, SizeCursor>();
+  #cursors = new Map<string, ChangeCursor>();
   /** The nodes whose last request failed. Rounds ask them, but don't wait for them. */
   readonly #failed = new Set<string>();
   readonly #reading = new Set<string>();

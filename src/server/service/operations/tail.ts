@@ -15,7 +15,6 @@
 import { settlesWithin, sleep } from "../../../base/sleep.ts";
 import type { CatalogueEvent } from "../../../catalogue/catalogue.ts";
 import type { Timer } from "../../../host/clock.ts";
-import { branchedMicros } from "../../../model/branch.ts";
 import type { CloseReason } from "../../../model/close-reason.ts";
 import { atField, TailraceError } from "../../../model/errors.ts";
 import type { ServedStream } from "../../../routing/served-stream.ts";
@@ -24,7 +23,7 @@ import type { BatchSlice, ReadRequest, ReadResult } from "../../../stream/types.
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
 import { type Feed, type FeedReader, isWithin, type SharedRead } from "../feeds.ts";
-import { type CheckedPosition, isOpenEnd, noDigest } from "../history.ts";
+import { isOpenEnd } from "../history.ts";
 import { withStream } from "../stream-by-name.ts";
 import { asUse } from "./as-use.ts";
 import { countEncoded, encodingTurn, memoryPerByte } from "./encoding-memory.ts";
@@ -35,6 +34,7 @@ import { framesOf, responseMaxBytes } from "./response-size.ts";
 import { shownBatches } from "./shown-batches.ts";
 import { streamStale } from "./staleness.ts";
 import { TailMemory } from "./tail-memory.ts";
+import { TailPosition } from "./tail-position.ts";
 
 /** A tail, and where its frames go. */
 export interface TailCommand extends TailQuery {
@@ -320,8 +320,8 @@ class Tail {
   }
 }
 
-/** One stream of a tail, with the reader's position. */
-class FollowedStream implements FeedReader {
+/** One stream of a tail: moves the reader's position by reading and sending. */
+class FollowedStream extends TailPosition implements FeedReader {
   readonly stream: ServedStream;
   /** When the last frame was sent: the next heartbeat is due an interval later. */
   lastFrameMs = 0;
@@ -335,20 +335,6 @@ class FollowedStream implements FeedReader {
   /** Whether the last read had large batches, which are sent without a copy. */
   #isBulk = false;
   #hasEnded = false;
-  #nextOffset: number;
-  /** Control batches have no offset, so the tail also tracks the index of the next batch to send. */
-  #nextIndex: number | undefined;
-  /** The digest of `#nextOffset`. Undefined if the client didn't ask for digests. */
-  #digest: Uint8Array | undefined;
-  /** For the first heartbeat. */
-  #unchecked: true | undefined;
-  /** The check of the position was deferred. It must pass before a record or the close is sent. */
-  #owesCheck = false;
-  /** The term and the index of the last batch that was sent or checked. */
-  #lastTerm: number | undefined;
-  #lastIndex: number | undefined;
-  /** The time of the newest branch that the position has been compared with. */
-  #branchedMicros: number;
   /** Whether a heartbeat has reported that the client has all records. */
   #wasCaughtUp = false;
   /** Whether the last read found nothing, not even control batches. */
@@ -362,12 +348,11 @@ class FollowedStream implements FeedReader {
   #release: (() => void) | undefined;
 
   constructor(tail: Tail, number: number, request: TailedStream, stream: ServedStream, startOffset: number) {
+    super(startOffset, request.previousDigest, stream.branches);
     this.#tail = tail;
     this.#number = number;
     this.#request = request;
     this.stream = stream;
-    this.#nextOffset = startOffset;
-    this.#branchedMicros = branchedMicros(stream.branches);
     this.#feed = tail.api.feeds.join(this);
     if (tail.query.isPassive) return;
     stream.use();
@@ -382,14 +367,15 @@ class FollowedStream implements FeedReader {
   get waitsAt(): number | undefined {
     const { isIdle, memory, query } = this.#tail;
     const isWaiting = isIdle && this.#wasCaughtUp && !memory.isAwaited && this.#late === undefined;
-    return isWaiting && query.form !== "stored" ? this.#nextOffset : undefined;
+    return isWaiting && query.form !== "stored" ? this.nextOffset : undefined;
   }
 
   changed(offer: SharedRead | undefined, hasTurn: boolean): void {
     const tail = this.#tail;
     const { stream } = this;
     const isUsable = offer !== undefined && this.#canUse(offer);
-    if (!isUsable || !hasTurn || offer.cost > atOnceMaxCost || this.#needsCheck(offer.slices) || stream.deleted) {
+    const isAtOnce = isUsable && hasTurn && offer.cost <= atOnceMaxCost;
+    if (!isAtOnce || this.needsCheck(offer.slices, stream.branches) || stream.deleted) {
       if (isUsable) this.#offer = offer;
       tail.wake();
       return;
@@ -397,9 +383,9 @@ class FollowedStream implements FeedReader {
     stream.use();
     tail.api.metrics.read(tail.call, offer.nextOffset - offer.startOffset, offer.bytes);
     if (!this.#wasStale) this.lastFrameMs = offer.atMs;
-    this.#digest &&= offer.digest;
-    tail.sendAtOnce(this.#advance(offer.slices, offer), offer.bytes);
-    if (stream.closed || this.#nextOffset === this.#request.endOffset) tail.wake();
+    this.digest &&= offer.digest;
+    tail.sendAtOnce(this.#batchesFrame(offer.slices, offer), offer.bytes);
+    if (stream.closed || this.nextOffset === this.#request.endOffset) tail.wake();
   }
 
   /**
@@ -410,29 +396,20 @@ class FollowedStream implements FeedReader {
   async checkHistory(maxMs?: number): Promise<void> {
     const { api, call } = this.#tail;
     this.#checkBranches();
-    const expected = this.#digest ?? this.#request.previousDigest;
+    const expected = this.digest;
     if (!expected) return;
-    const wasEnd = isOpenEnd(this.stream, this.#nextOffset);
-    const checking = call.race(api.history.check(this.stream, this.#nextOffset, expected));
+    const wasEnd = isOpenEnd(this.stream, this.nextOffset);
+    const checking = call.race(api.history.check(this.stream, this.nextOffset, expected));
     const isLate =
       maxMs !== undefined &&
       (!(await settlesWithin(api.clock, checking, maxMs)) || (await checking.then(() => false, isNotReady)));
-    const { digest, batch, unchecked }: CheckedPosition = isLate
-      ? { digest: expected, unchecked: true }
-      : await checking;
-    if (this.#digest === undefined) this.#unchecked = unchecked;
-    this.#owesCheck = expected.length > 0 && (isLate || (wasEnd && unchecked === true));
-    this.#digest = digest;
-    this.#lastTerm = batch?.term;
-    this.#lastIndex = batch?.index;
+    this.checked(isLate ? { digest: expected, unchecked: true } : await checking, isLate || wasEnd);
   }
 
-  /** Needs no digest, so it covers a position that can't be checked. @throws {TailraceError} `history_changed` */
+  /** @throws {TailraceError} `history_changed` */
   #checkBranches(): void {
-    const { branches } = this.stream;
-    const lost = branches.find(({ offset, micros }) => micros > this.#branchedMicros && offset < this.#nextOffset);
-    if (lost) throw historyChanged(this.stream, this.#nextOffset, `it was recovered at offset ${lost.offset}`);
-    this.#branchedMicros = branchedMicros(branches);
+    const lost = this.compareBranches(this.stream.branches);
+    if (lost) throw historyChanged(this.stream, this.nextOffset, `it was recovered at offset ${lost.offset}`);
   }
 
   /** The object that serves this stream in the next turn. Undefined after the last frame. */
@@ -444,9 +421,14 @@ class FollowedStream implements FeedReader {
     return this.stream.isStale?.() === true;
   }
 
+  /** The stream's first frame. Later heartbeats don't say whether the start was checked. */
   heartbeat(): TailFrame {
+    return this.#heartbeat(this.lastCheck === "deferred" || this.lastCheck === "unknown" || undefined);
+  }
+
+  #heartbeat(unchecked?: true): TailFrame {
     const { id, highWatermark, logStart } = this.stream;
-    const caughtUp = this.#nextOffset >= highWatermark;
+    const caughtUp = this.nextOffset >= highWatermark;
     this.#offer = undefined;
     this.#wasCaughtUp ||= caughtUp;
     const stale = this.isStale || undefined;
@@ -455,23 +437,22 @@ class FollowedStream implements FeedReader {
     this.isStuck = this.#wasStale && caughtUp;
     const heartbeat = {
       streamId: id,
-      nextOffset: this.#nextOffset,
+      nextOffset: this.nextOffset,
       highWatermark,
       caughtUp,
       logStart,
-      digest: this.#digest,
-      unchecked: this.#unchecked,
+      digest: this.digest,
+      unchecked,
       stale,
       ...(this.stream.isLive && { live: true }),
     };
-    this.#unchecked = undefined;
     return this.#frame({ kind: "heartbeat", stream: this.#number, heartbeat });
   }
 
   end(reason: EndReason, closeReason?: CloseReason): TailFrame {
     this.#hasEnded = true;
     this.stop();
-    return this.#frame({ kind: "end", stream: this.#number, reason, closeReason, nextOffset: this.#nextOffset });
+    return this.#frame({ kind: "end", stream: this.#number, reason, closeReason, nextOffset: this.nextOffset });
   }
 
   /** Sends the frames that are due now: none if nothing has changed. */
@@ -480,12 +461,12 @@ class FollowedStream implements FeedReader {
     const { stream } = this;
     if (stream.deleted) return await tail.send(this.end("deleted"));
     // Fails if a recovery has removed records that were sent. The reader would skip those that take their offsets.
-    if (this.#nextOffset > stream.highWatermark)
-      await tail.call.race(stream.resolve({ at: "offset", offset: this.#nextOffset }));
+    if (this.nextOffset > stream.highWatermark)
+      await tail.call.race(stream.resolve({ at: "offset", offset: this.nextOffset }));
     this.#checkBranches();
     // The close must be known before the read, or the read could miss the control batch that closes the stream.
     const { closeReason } = stream;
-    this.#isDrained = tail.query.form !== "stored" && !this.#owesCheck;
+    this.#isDrained = tail.query.form !== "stored" && this.lastCheck !== "deferred";
     const sentBytes = this.#mayRead() ? await this.#sendBatches() : 0;
     const last = this.#hasEnded ? undefined : this.#frameAfter(sentBytes, closeReason);
     if (last !== undefined) await tail.send(last);
@@ -494,26 +475,26 @@ class FollowedStream implements FeedReader {
   #frameAfter(sentBytes: number, closeReason: CloseReason | undefined): TailFrame | undefined {
     const { api, query } = this.#tail;
     const { endOffset } = this.#request;
-    const caughtUp = this.#nextOffset >= this.stream.highWatermark;
-    if (endOffset !== undefined && this.#nextOffset >= endOffset) return this.end("reached_end");
+    const caughtUp = this.nextOffset >= this.stream.highWatermark;
+    if (endOffset !== undefined && this.nextOffset >= endOffset) return this.end("reached_end");
     if (closeReason && this.#isDrained && caughtUp) return this.end("closed", closeReason);
-    if (sentBytes > heartbeatAfterBytes || (caughtUp && !this.#wasCaughtUp)) return this.heartbeat();
-    return api.clock.monotonicMs() - this.lastFrameMs >= query.heartbeatMs ? this.heartbeat() : undefined;
+    if (sentBytes > heartbeatAfterBytes || (caughtUp && !this.#wasCaughtUp)) return this.#heartbeat();
+    return api.clock.monotonicMs() - this.lastFrameMs >= query.heartbeatMs ? this.#heartbeat() : undefined;
   }
 
   /** Whether there may be batches to send, and there is memory for them. */
   #mayRead(): boolean {
     const { api, query, memory } = this.#tail;
     const { endOffset } = this.#request;
-    if (endOffset !== undefined && this.#nextOffset >= endOffset) return false;
+    if (endOffset !== undefined && this.nextOffset >= endOffset) return false;
     const controlBatches = query.form === "stored";
-    const readsAtEnd = controlBatches || (this.#owesCheck && this.stream.closed);
-    if (!readsAtEnd && this.#nextOffset >= this.stream.highWatermark) return false;
+    const readsAtEnd = controlBatches || (this.lastCheck === "deferred" && this.stream.closed);
+    if (!readsAtEnd && this.nextOffset >= this.stream.highWatermark) return false;
     if (this.#late === "waiting") return false;
     const offeredBytes = this.#offer && memoryPerByte * this.#offer.bytes;
     const hasMemory = memory.take(
       this,
-      offeredBytes ?? readBoundBytes(api, this.stream, this.#nextOffset, bulkReadMaxBytes, { controlBatches }),
+      offeredBytes ?? readBoundBytes(api, this.stream, this.nextOffset, bulkReadMaxBytes, { controlBatches }),
     );
     if (!hasMemory) void this.#takeLate();
     return hasMemory;
@@ -526,7 +507,8 @@ class FollowedStream implements FeedReader {
     const tail = this.#tail;
     const { api, call, query, memory } = tail;
     const { onSent } = query;
-    const slices = offer && !this.#needsCheck(offer.slices) ? offer.slices : await this.#read(offer);
+    const slices =
+      offer && !this.needsCheck(offer.slices, this.stream.branches) ? offer.slices : await this.#read(offer);
     if ("kind" in slices) {
       await tail.send(slices);
       return 0;
@@ -545,12 +527,12 @@ class FollowedStream implements FeedReader {
       const turn = encodingTurn(call, payloadBytes(part));
       if (turn !== undefined) await turn;
       if (call.ended !== undefined) throw call.ended;
-      const sent = tail.send(this.#frame(this.#advance(shownBatches(tail, this.stream, part), offer)));
+      const sent = tail.send(this.#frame(this.#batchesFrame(shownBatches(tail, this.stream, part), offer)));
       if (sent !== undefined) await sent;
     }
     if (call.ended !== undefined) throw call.ended;
-    const last = this.#digest && slices.findLast(({ take }) => take > 0);
-    if (last) this.#digest = new Uint8Array(last.batch.digest);
+    const last = this.digest && slices.findLast(({ take }) => take > 0);
+    if (last) this.digest = new Uint8Array(last.batch.digest);
     onSent?.(slices);
     memory.release();
     return bytes;
@@ -562,24 +544,11 @@ class FollowedStream implements FeedReader {
     return this.waitsAt === offer.startOffset && isWithin(offer, bounds);
   }
 
-  /** A recovery may have happened while the tail was open. It always adds control batches in a new term. */
-  #needsCheck(slices: readonly BatchSlice[]): boolean {
-    if (branchedMicros(this.stream.branches) !== this.#branchedMicros) return true;
-    const first = slices[0]?.batch;
-    if (first === undefined || !this.#digest?.length) return false;
-    return this.#owesCheck || first.term !== this.#lastTerm || first.index - 1 !== this.#lastIndex;
-  }
-
   /** Moves the position past these batches, and returns their frame. */
-  #advance(slices: readonly BatchSlice[], shared: SharedRead | undefined): BatchesFrame {
-    for (const { batch, skip, take } of slices) {
-      if (take > 0) this.#nextOffset = batch.baseOffset + skip + take;
-      this.#nextIndex = batch.index + 1;
-      this.#lastTerm = batch.term;
-      this.#lastIndex = batch.index;
-    }
+  #batchesFrame(slices: readonly BatchSlice[], shared: SharedRead | undefined): BatchesFrame {
+    this.advance(slices);
     this.isStuck = false;
-    const nextOffset = this.#nextOffset;
+    const { nextOffset } = this;
     const caughtUp = nextOffset >= this.stream.highWatermark;
     const closeReason = caughtUp ? this.stream.closeReason : undefined;
     return { kind: "batches", stream: this.#number, slices, nextOffset, caughtUp, closeReason, shared };
@@ -591,15 +560,15 @@ class FollowedStream implements FeedReader {
     const { maxBytes, form } = query;
     const { endOffset } = this.#request;
     const isStored = form === "stored";
-    const startOffset = this.#nextOffset;
+    const startOffset = this.nextOffset;
     const request = {
       startOffset,
       endOffset,
-      startIndex: this.#nextIndex,
+      startIndex: this.nextIndex,
       maxBytes: Math.min(maxBytes, this.#isBulk ? bulkReadMaxBytes : readMaxBytes),
       controlBatches: isStored,
     };
-    const isChecked = !!this.#digest?.length && !isOpenEnd(this.stream, startOffset);
+    const isChecked = !!this.digest?.length && !isOpenEnd(this.stream, startOffset);
     const patienceMs = this.stream.readPatienceMs(startOffset, { ...request, isChecked });
     try {
       const read = this.#takeLate() ?? this.#readChecked(request, offer);
@@ -617,18 +586,16 @@ class FollowedStream implements FeedReader {
       const logStart = isTrimmed(error) ? Math.max(this.stream.logStart, error.facts.logStart ?? 0) : 0;
       const skipsGaps = this.#request.skipsGaps === true || this.#request.start.at === "earliest";
       if (logStart <= startOffset || !skipsGaps) throw error;
-      this.#nextOffset = logStart;
-      this.#nextIndex = undefined;
-      this.#digest &&= noDigest;
+      this.skipTo(logStart);
       return this.#frame({ kind: "gap", stream: this.#number, startOffset, nextOffset: logStart });
     }
   }
 
   /** The check is part of the read, because it may need the archive too. */
   async #readChecked(request: ReadRequest, offer: SharedRead | undefined): Promise<ReadResult> {
-    if (this.#owesCheck) await this.checkHistory();
+    if (this.lastCheck === "deferred") await this.checkHistory();
     const result = offer ? { batches: offer.slices, nextOffset: offer.nextOffset } : await this.stream.read(request);
-    if (this.#needsCheck(result.batches)) await this.checkHistory();
+    if (this.needsCheck(result.batches, this.stream.branches)) await this.checkHistory();
     return result;
   }
 

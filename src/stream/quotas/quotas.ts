@@ -38,6 +38,17 @@ interface WaitingWrite {
   readonly start: (rejection?: TailraceError) => void;
 }
 
+/** Whether a write fits its stream's quotas, or what it must wait for. */
+type Verdict =
+  | { readonly kind: "fits" }
+  | { readonly kind: "rejected"; readonly error: TailraceError }
+  /** This node must first ask the others for their sizes. */
+  | { readonly kind: "needs_poll" }
+  /** The write fits only if a pending write of the account stores nothing, as a duplicate or a conflict does. */
+  | { readonly kind: "needs_release"; readonly account: Account };
+
+const fits: Verdict = { kind: "fits" };
+const needsPoll: Verdict = { kind: "needs_poll" };
 const pollEveryMs = 1_000;
 
 export class Quotas {
@@ -154,7 +165,7 @@ export class Quotas {
   /** The error for a stream that has no room for any batch, as far as this node knows. */
   rejectionIfFull(id: number): TailraceError | undefined {
     const verdict = this.#verdict(this.#ledger.entry(id), batchHeaderBytes);
-    return verdict instanceof TailraceError ? verdict : undefined;
+    return verdict.kind === "rejected" ? verdict.error : undefined;
   }
 
   /** Whether the writes to a stream must pass `admit`. */
@@ -170,7 +181,7 @@ export class Quotas {
     const bytes = payloadBytes === undefined ? 0 : batchHeaderBytes + payloadBytes;
     const waiting = this.#waiting.get(id);
     const entry = this.#ledger.entry(id);
-    if (waiting === undefined && this.#verdict(entry, bytes) === "fits") return this.#run(entry, bytes, write);
+    if (waiting === undefined && this.#verdict(entry, bytes).kind === "fits") return this.#run(entry, bytes, write);
     // A rejection waits for a round too, because another node may have freed space.
     return new Promise((resolve) => {
       const start = (rejection?: TailraceError) =>
@@ -186,12 +197,12 @@ export class Quotas {
       await this.#poll.refresh();
       for (let next = waiting[0]; next !== undefined; next = waiting[0]) {
         const verdict = this.#verdict(this.#ledger.entry(id), next.bytes);
-        if (verdict === "unknown") break;
-        if (verdict === "fits" || verdict instanceof TailraceError) {
-          waiting.shift();
-          next.start(verdict === "fits" ? undefined : verdict);
+        if (verdict.kind === "needs_poll") break;
+        if (verdict.kind === "needs_release") {
+          await this.#nextRelease(verdict.account);
         } else {
-          await this.#nextRelease(verdict);
+          waiting.shift();
+          next.start(verdict.kind === "rejected" ? verdict.error : undefined);
         }
       }
     }
@@ -204,19 +215,20 @@ export class Quotas {
     return new Promise((resolve) => waiters.push(resolve));
   }
 
-  /** Returns an account if the outcome of its pending writes decides: a duplicate or a conflict stores nothing. */
-  #verdict(entry: Entry | undefined, bytes: number): "fits" | "unknown" | Account | TailraceError {
-    if (entry === undefined || bytes === 0) return "fits";
-    let verdict: "fits" | "unknown" | Account = "fits";
+  #verdict(entry: Entry | undefined, bytes: number): Verdict {
+    if (entry === undefined || bytes === 0) return fits;
+    let verdict = fits;
     for (const account of entry.accounts) {
       const { quota, isComplete } = account.book;
       if (quota.maxBytes === 0) continue;
       const excessBytes = account.bytes + bytes - quota.maxBytes;
-      if (excessBytes > account.pendingBytes)
-        return overQuota("write to", entry.log.name, { quota, prefix: account.prefix }, "maxBytes");
-      if (excessBytes > 0) verdict = account;
-      else if (verdict === "fits" && this.#poll.peers && !(isComplete && this.#poll.hasShare(account)))
-        verdict = "unknown";
+      if (excessBytes > account.pendingBytes) {
+        const error = overQuota("write to", entry.log.name, { quota, prefix: account.prefix }, "maxBytes");
+        return { kind: "rejected", error };
+      }
+      if (excessBytes > 0) verdict = { kind: "needs_release", account };
+      else if (verdict.kind === "fits" && this.#poll.peers && !(isComplete && this.#poll.hasShare(account)))
+        verdict = needsPoll;
     }
     return verdict;
   }

@@ -18,6 +18,9 @@ const rangeMaxBytes = 8 << 20;
 const retryMinMs = 100;
 const retryMaxMs = 10_000;
 
+/** How badly a repair is going. A failure is reported only if it is more severe than all earlier ones. */
+const Severity = { none: 0, late: 1, hopeless: 2 } as const;
+
 /**
  * Repairs a log from `index` on until its chain is valid. Keeps asking the voters in turn, because all of them may be
  * unavailable for a while.
@@ -32,7 +35,7 @@ export async function repairFromOthers(replica: ReplicaGroup, index: number): Pr
   /** Voters whose batches didn't match the log in this pass. */
   const mismatched = new Set<NodeId>();
   let haveCaughtUp = false;
-  let reported: "late" | "hopeless" | undefined;
+  let reported: number = Severity.none;
   for (let attempt = 1; from !== undefined && replica.isOpen; attempt++) {
     const bad: number = from;
     const voters = (replica.state?.log.voters ?? []).map(nodeOf);
@@ -64,8 +67,10 @@ export async function repairFromOthers(replica: ReplicaGroup, index: number): Pr
       // Voters that were still catching up may have sent too few batches. So the repair counts as hopeless only if
       // their batches still don't match after they have caught up.
       const isHopeless = haveCaughtUp && isMajority(mismatched.size);
-      if (isHopeless ? reported !== "hopeless" : retryMs === retryMaxMs && reported === undefined) {
-        reported = isHopeless ? "hopeless" : "late";
+      const isLate = retryMs === retryMaxMs;
+      const severity = isHopeless ? Severity.hopeless : isLate ? Severity.late : Severity.none;
+      if (severity > reported) {
+        reported = severity;
         const offset = await offsetOf(log, bad).catch(() => log.base.offset);
         replica.driver.repairFailed(replica, { offset, why, isHopeless });
       }

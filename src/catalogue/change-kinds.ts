@@ -323,7 +323,9 @@ export const changeKinds = {
     field: "votersChosen",
     toMessage: (chosen: ChosenVoters) => toChosen(chosen),
     fromMessage: fromChosen,
-    apply: ({ added, removed, lostDisks }) => ({ chosen: { added, removed, lostDisks } }),
+    apply: ({ added, removed, lostDisks, excluded = [] }) => ({
+      chosen: { added, removed, lostDisks, ...(excluded.length > 0 && { excluded }) },
+    }),
     // A rebuilt catalogue has one voter.
     salvage: { resets: { chosen: noneChosen } },
   }),

@@ -9,6 +9,7 @@ import type { Clock } from "../host/clock.ts";
 import { invalidField, TailraceError } from "../model/errors.ts";
 import { type Member, type MemberList, mayBeUp } from "../model/member.ts";
 import type { NodeCopies } from "../peer/copies.ts";
+import type { EpochsChange } from "../peer/epochs.ts";
 import type { Group } from "../raft/group.ts";
 import type { NodeId, ReplicaId } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
@@ -26,6 +27,7 @@ import { nodesOf } from "./group-status.ts";
 export type RewindConsumers = (ends: ReadonlyMap<number, number>) => Promise<void>;
 
 export interface AdminDependencies {
+  readonly clusterId: string;
   readonly driver: RaftDriver;
   readonly streams: Pick<LocalStreams, "catalogue" | "meta" | "endDeletion">;
   readonly nodes: MemberList;
@@ -36,8 +38,10 @@ export interface AdminDependencies {
   readonly clock: Clock;
   /** Called when an operator transfers leadership, so that automatic balancing doesn't undo the transfer. */
   readonly leadersChosen: () => void;
-  /** Asks a node for its copies of the streams that have a voter on one of `nodes`. Undefined if it doesn't answer. */
+  /** Asks a node for all its copies. An older version lists those with a voter on `nodes`. Undefined if it doesn't answer. */
   readonly copiesOf: (node: NodeId, nodes: readonly NodeId[]) => Promise<NodeCopies | undefined>;
+  /** Resolves when the change is durable on a node, and in force. */
+  readonly raiseEpochs: (node: NodeId, change: EpochsChange) => Promise<void>;
   /** Asks another node whether its version supports a feature. Undefined if it doesn't answer. Never rejects. */
   readonly askWhetherReads: (node: NodeId, feature: Feature) => Promise<boolean | undefined>;
   /** Asks another node for the fingerprints of its push keys. Undefined if it doesn't answer. Never rejects. */
@@ -122,13 +126,13 @@ export class AdminContext {
   }
 
   /** Waits for a write to `_meta`, and converts replication errors into errors for the client. */
-  async committed(
+  async committed<T>(
     what: string,
-    change: Promise<unknown>,
+    change: Promise<T>,
     todo = "Try again in a moment, or see tailrace cluster status",
-  ): Promise<void> {
+  ): Promise<T> {
     try {
-      await change;
+      return await change;
     } catch (error) {
       if (error instanceof RejectedError) throw rejected(what, error.message, todo);
       if (error instanceof NotLeaderError) throw notReady(what, "the leader of the cluster has changed", todo);

@@ -9,17 +9,24 @@ import type { TailraceError } from "../model/errors.ts";
 import { isMajority } from "../raft/group.ts";
 import type { NodeId } from "../raft/types.ts";
 import type { LeaderChanges, RepairedCopies, ResumeProgress } from "../routing/cluster-changes.ts";
-import type { ClusterChanges, LeadershipMoved, LeadershipRequest, RecoveredStream } from "../routing/cluster-view.ts";
+import type {
+  ClusterChanges,
+  LeadershipMoved,
+  LeadershipRequest,
+  RecoveryReport,
+  RecoveryRequest,
+} from "../routing/cluster-view.ts";
 import { Features, type FirstUse } from "../routing/first-use.ts";
 import type { LeaderRoute } from "../routing/leader-route.ts";
 import { NoResponseError, type PeerCallOptions } from "../routing/peers.ts";
 import { hasReason } from "../routing/rejections.ts";
 import type { Requester } from "../stream/types.ts";
 import { AdminContext, type AdminDependencies, notReady } from "./admin-context.ts";
-import { ClusterGatePeers, otherReaders } from "./feature-gate.ts";
+import { ClusterGatePeers, checkCanBranch, otherReaders } from "./feature-gate.ts";
 import { leaderOf } from "./group-status.ts";
 import { transfer } from "./leader-changes.ts";
-import { checkCanBranch, recoverStreams, resumeRepaired } from "./stream-recovery.ts";
+import { resumeRepaired } from "./resumption.ts";
+import { recoverStreams } from "./stream-recovery.ts";
 import { addVoter, removeVoter } from "./voter-changes.ts";
 
 export interface ClusterAdminOptions extends AdminDependencies {
@@ -46,6 +53,7 @@ export class ClusterAdmin implements ClusterChanges {
   readonly features: Features;
   readonly #context: AdminContext;
   readonly #options: ClusterAdminOptions;
+  #isRecovering = false;
 
   constructor(options: ClusterAdminOptions) {
     this.#context = new AdminContext(options);
@@ -102,18 +110,28 @@ export class ClusterAdmin implements ClusterChanges {
     });
   }
 
-  async recoverStreams(
-    lostNodes: readonly string[],
-    acceptLoss: boolean,
-    requester: Requester,
-  ): Promise<readonly RecoveredStream[]> {
+  async recoverStreams(request: RecoveryRequest, requester: Requester): Promise<RecoveryReport> {
     // The node that the client called checks this, because the leader may be one of the older nodes.
-    if (acceptLoss) await checkCanBranch(this.#context);
+    if (request.accepted) await checkCanBranch(this.#context);
     return await this.#administer(requester, {
-      here: () => recoverStreams(this.#context, lostNodes, acceptLoss),
-      there: (leader) => leader.recoverStreams(lostNodes, acceptLoss),
+      here: () => (request.accepted ? this.#recoverAlone(request) : recoverStreams(this.#context, request)),
+      there: (leader) => leader.recoverStreams(request),
       maxMs: recoveryMaxMs,
     });
+  }
+
+  /** A second recovery could admit a folder that the first takes for excluded. */
+  async #recoverAlone(request: RecoveryRequest): Promise<RecoveryReport> {
+    // The recovery of a command that was killed may still be running.
+    if (this.#isRecovering) await this.#context.until(() => !this.#isRecovering);
+    if (this.#isRecovering)
+      throw notReady(what, "another recovery is running", "Run the command again in a few seconds");
+    this.#isRecovering = true;
+    try {
+      return await recoverStreams(this.#context, request);
+    } finally {
+      this.#isRecovering = false;
+    }
   }
 
   async resumeRepaired(copies: RepairedCopies, requester: Requester): Promise<ResumeProgress> {

@@ -12,10 +12,8 @@ import { votersIn } from "../replica/core-batch.ts";
 export interface DiskHistory {
   /** The past and present voters that the log names. */
   readonly voters: readonly ReplicaId[];
-  /** The voters that may have held a stream. */
+  /** The voters that may have held a stream. Those from before the log's last trim are forgotten. */
   holders(streamId: number): readonly ReplicaId[];
-  /** Whether the log reaches back to the stream's creation. Otherwise the stream may have had further holders. */
-  covers(streamId: number): boolean;
 }
 
 export async function readDiskHistory(batches: AsyncIterable<StoredBatch>): Promise<DiskHistory> {
@@ -24,14 +22,11 @@ export async function readDiskHistory(batches: AsyncIterable<StoredBatch>): Prom
   /** For each stream that was created with a placement: the index at which it was first placed on each node. */
   const placedSince = new Map<number, Map<NodeId, number>>();
   let current: readonly ReplicaId[] = [];
-  let [start, end] = [0, 0];
+  let end = 0;
   for await (const batch of batches) {
     const { index, kind, payload } = batch;
     // A trim may also overtake the reading.
-    if (index > end) {
-      start = index;
-      placedSince.clear();
-    }
+    if (index > end) placedSince.clear();
     end = index + 1;
     current = votersIn(batch) ?? current;
     for (const voter of current) votedUntil.set(voter, index);
@@ -53,6 +48,5 @@ export async function readDiskHistory(batches: AsyncIterable<StoredBatch>): Prom
       const firstIndex = (node: NodeId) => (since ? (since.get(node) ?? end) : streamId);
       return named.flatMap(([voter, until]) => (firstIndex(nodeOf(voter)) <= until ? voter : []));
     },
-    covers: (streamId) => streamId >= start,
   };
 }

@@ -103,6 +103,20 @@ export class ClusterGatePeers implements GatePeers {
   }
 }
 
+/**
+ * The gate of the feature `branches`. Unlike other gates, it skips the nodes that don't answer, because lost nodes never
+ * will. One that returns with an older version stops at the catalogue.
+ */
+export async function checkCanBranch(context: AdminContext): Promise<void> {
+  if (isGuaranteed("branches", context.streams.catalogue.facts)) return;
+  const others = context.maybeUp().filter((node) => node !== context.self);
+  const answers = await Promise.all(others.map((node) => context.dependencies.askWhetherReads(node, "branches")));
+  const older = others.filter((_, at) => answers[at] === false);
+  if (older.length === 0) return;
+  const why = `retention could delete the records that are left, because these nodes are too old to pause it: ${older.join(", ")}`;
+  throw rejected("Cannot recover streams", why, "Upgrade those nodes first");
+}
+
 /** Tracks a feature for frequent callers. Each node is asked when it first appears, and again while there are callers. */
 class TrackedSupport implements ClusterSupport {
   readonly #context: AdminContext;

@@ -16,7 +16,7 @@ export function localCopies(
   driver: RaftDriver,
   catalogue: { stream(id: number): StoredStream | undefined } | undefined,
   nodes: readonly NodeId[],
-  { fromGroup = 0, maxCount = Number.POSITIVE_INFINITY, withPlaceholders = true } = {},
+  { fromGroup = 0, maxCount = Number.POSITIVE_INFINITY, withPlaceholders = true, withAll = false } = {},
 ): NodeCopies {
   const { folder, node, disk } = driver.options;
   const ids = nodes.length > 0 ? [...folder.groups()].filter((id) => id >= fromGroup && id !== metaGroup) : [];
@@ -30,8 +30,9 @@ export function localCopies(
     // A log that is new or was cut back may name only voters that are long gone, or a standalone node, which has no name.
     const mayNameNobody =
       log.generation > 0 || log.corruption !== undefined || copy.voters.every((voter) => nodeOf(voter) === "");
-    if (!copy.voters.some((voter) => nodes.includes(nodeOf(voter))) && !(mayNameNobody && nodes.includes(node)))
-      continue;
+    const isAsked =
+      copy.voters.some((voter) => nodes.includes(nodeOf(voter))) || (mayNameNobody && nodes.includes(node));
+    if (!isAsked && !withAll) continue;
     copies.push(log.corruption === undefined ? copy : { ...copy, isCorrupt: true });
   }
   return { disk: `${node}/${disk}`, copies };

@@ -25,20 +25,18 @@ import { discoveryNamesMax } from "../routing/cluster-view.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup, metaName } from "../stream/meta-log.ts";
 import type { Requester, Stream } from "../stream/types.ts";
-import type { StoredPolicy, StoredStream } from "../wire/catalogue.ts";
+import { barredNodes, type StoredPolicy, type StoredStream } from "../wire/catalogue.ts";
 import { downgradeOf } from "../wire/downgrade.ts";
 import { archiveFeature } from "../wire/features.ts";
 import { ClusterAdmin, type ClusterAdminOptions } from "./cluster-admin.ts";
 import { isLed, isResting, lacksLeader, leaderOf, likelyLeaderOf, nodesOf } from "./group-status.ts";
 import { type LedGroup, lagsOf, unstartedLag } from "./lag.ts";
-import { replicaSomewhere } from "./lost-copies.ts";
 import { mismatchNotices } from "./mismatches.ts";
 import type { PeerHealthCache } from "./peer-health.ts";
 import type { ReplicationWatch } from "./replication-watch.ts";
 import { type HeldStream, underReplicated } from "./under-replicated.ts";
 
 export interface LocalViewOptions extends ClusterAdminOptions {
-  readonly clusterId: string;
   readonly streams: ClusterAdminOptions["streams"] & Pick<LocalStreams, "onChange">;
   /** The stream with this id. Undefined if it is deleted. */
   readonly streamOf: (id: number) => Pick<Stream, "settings" | "ready"> | undefined;
@@ -157,7 +155,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
       health: member.isSelf ? this.#ownHealth(peerHealths) : peerHealths.get(member.id),
       lag: member.isSelf ? ownLag : lags.get(member.id),
       blockedSerialNumber: blockedSerialNumberOf(member.id),
-      isRemoved: streams.catalogue.facts.chosen.removed.includes(member.id),
+      isRemoved: barredNodes(streams.catalogue.facts.chosen).includes(member.id),
     });
     const downgrade = downgradeOf(streams.catalogue.facts);
     return {
@@ -404,7 +402,12 @@ export class Tally {
       // Normally the nodes that hold the stream report whether it has a leader. If all of them are down, this node must
       // report the stream as leaderless.
       const isDown = nodes.length > 0 && !nodes.some(this.#isUp);
-      if (isDown) this.leaderless(id, name, nodes.map(replicaSomewhere));
+      if (isDown)
+        this.leaderless(
+          id,
+          name,
+          nodes.map((node) => replicaId(node, "", 0)),
+        );
       return;
     }
     const leader = likelyLeaderOf(g);

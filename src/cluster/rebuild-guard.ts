@@ -1,6 +1,6 @@
 /**
- * Decides when a corrupt log may be rebuilt. A rebuild deletes the log's intact records too, which may be
- * the last copies. So a majority of the stream's voters must first report their logs: one of them then has every
+ * Decides when a corrupt log may be rebuilt. A rebuild takes the log's intact records out of the cluster too, and they
+ * may be the last copies. So a majority of the stream's voters must first report their logs: one of them then has every
  * committed record.
  * @module
  */

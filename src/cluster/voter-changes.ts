@@ -28,12 +28,7 @@ export async function addVoter(context: AdminContext, node: NodeId): Promise<rea
     if (known.state !== "alive") throw rejected(what, `its state is "${known.state}"`, "Start it, then add it");
   }
   if (!isVoter || streams.catalogue.facts.chosen.removed.includes(node)) {
-    const change = ({ added, removed, lostDisks }: ChosenVoters): ChosenVoters => ({
-      added: [...added.filter((other) => other !== node), node],
-      removed: removed.filter((other) => other !== node),
-      lostDisks,
-    });
-    await context.committed(what, streams.meta.chooseVoters(change));
+    await context.committed(what, streams.meta.chooseVoters(choose(node, "added")));
   }
   const isDone = await context.until(() => context.voters().includes(node));
   if (isDone) return context.voters();
@@ -59,12 +54,7 @@ export async function revokeVote(context: AdminContext, node: NodeId, force: boo
   const remaining = meta.log.voters.filter((voter) => nodeOf(voter) !== node);
   if (remaining.length === 0) throw rejected(what, "it is the only voter", "Add another voter first");
   if (isVoter && !force) checkMajority(what, meta, remaining);
-  const change = ({ added, removed, lostDisks }: ChosenVoters): ChosenVoters => ({
-    added: added.filter((other) => other !== node),
-    removed: [...removed.filter((other) => other !== node), node],
-    lostDisks,
-  });
-  await context.committed(what, streams.meta.chooseVoters(change));
+  await context.committed(what, streams.meta.chooseVoters(choose(node, "removed")));
   if (force && node !== self) await context.committed(what, forceRemove(context, node));
   const isDone = await context.until(() => !context.voters().includes(node));
   if (isDone) return context.voters();
@@ -73,6 +63,15 @@ export async function revokeVote(context: AdminContext, node: NodeId, force: boo
     "the other voters have not confirmed the removal",
     "The node will be removed when a majority of them is up",
   );
+}
+
+/** Moves a node to one of the lists. */
+function choose(node: NodeId, list: "added" | "removed"): (chosen: ChosenVoters) => ChosenVoters {
+  const without = (nodes: readonly NodeId[]) => nodes.filter((other) => other !== node);
+  return ({ added, removed, lostDisks, excluded }) => {
+    const others = { added: without(added), removed: without(removed), lostDisks };
+    return { ...others, [list]: [...others[list], node], ...(excluded && { excluded: without(excluded) }) };
+  };
 }
 
 function cannotRemove(node: NodeId): string {

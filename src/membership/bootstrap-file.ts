@@ -1,7 +1,7 @@
 /**
- * The file `bootstrap` in the data folder. It holds the node's decisions on bootstrap proposals, and the state that
- * detects a copied data folder (`disk-claims.ts`). The first line has the format version and the hexadecimal CRC-32 of
- * the rest, which is JSON.
+ * The file `bootstrap` in the data folder. It holds the node's decisions on bootstrap proposals, its epochs, and the
+ * state that detects a copied data folder (`disk-claims.ts`). The first line has the format version and the hexadecimal
+ * CRC-32 of the rest, which is JSON.
  * - The file is replaced atomically: written under another name, synced, and renamed.
  * - Updates are written one at a time, in order.
  * @module
@@ -12,6 +12,7 @@ import { joinBytes } from "../base/bytes.ts";
 import type { Disk, DiskReads } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
 import { DataFolderError } from "../model/disk-errors.ts";
+import { type Epochs, noEpochs } from "../model/epochs.ts";
 import type { BootstrapState, Proposal } from "./bootstrap.ts";
 
 /** Records that this folder is a copy: when a process started on it, another node with the same disk id was active. */
@@ -27,11 +28,17 @@ export interface CopyRecord {
   readonly isOutdated?: true;
 }
 
+/** They don't count in another cluster, such as the one that `repair --alone` starts. */
+interface StoredEpochs extends Epochs {
+  readonly clusterId: string;
+}
+
 interface Contents {
   readonly agreement: BootstrapState;
   /** Each claim is the random instance id of another process that started with this folder's disk id. Oldest first. */
   readonly claims: readonly string[];
   readonly copy: CopyRecord | undefined;
+  readonly epochs?: StoredEpochs | undefined;
 }
 
 const empty: Contents = { agreement: { accepted: undefined, refused: [] }, claims: [], copy: undefined };
@@ -73,6 +80,20 @@ export class BootstrapFile {
   /** Undefined unless this folder was found to be a copy. */
   get copy(): CopyRecord | undefined {
     return this.#contents.copy;
+  }
+
+  epochsIn(clusterId: string): Epochs {
+    const { epochs } = this.#contents;
+    return epochs?.clusterId === clusterId ? epochs : noEpochs;
+  }
+
+  /** Resolves when the folder's epochs are durable, and at least these. @throws {NoSpaceError | DiskError} */
+  async raiseEpochs(clusterId: string, { held, required }: Epochs): Promise<void> {
+    await this.#update((contents) => {
+      const own = this.epochsIn(clusterId);
+      const epochs = { clusterId, held: Math.max(own.held, held), required: Math.max(own.required, required) };
+      return { ...contents, epochs };
+    });
   }
 
   /**
@@ -162,13 +183,14 @@ async function read(folder: string, disk: DiskReads, hash: Hash): Promise<Conten
   }
 }
 
-function encode({ agreement, claims, copy }: Contents, hash: Hash): Uint8Array {
+function encode({ agreement, claims, copy, epochs }: Contents, hash: Hash): Uint8Array {
   const fields = {
     accepted: agreement.accepted ?? null,
     refused: agreement.refused,
     // Empty fields are omitted, as in the files of older versions.
     claims: claims.length > 0 ? claims : undefined,
     copy,
+    epochs,
   };
   const text = new TextEncoder().encode(JSON.stringify(fields));
   const line = new TextEncoder().encode(`${magic} ${crcOf(text, hash)}\n`);
@@ -191,11 +213,12 @@ function decode(bytes: Uint8Array, path: string, hash: Hash): Contents {
 }
 
 function parse(text: string): Contents | undefined {
-  const fields: Record<"accepted" | "refused" | "claims" | "copy", unknown> = JSON.parse(text);
-  const { accepted, refused, claims = [], copy } = fields;
+  const fields: Record<"accepted" | "refused" | "claims" | "copy" | "epochs", unknown> = JSON.parse(text);
+  const { accepted, refused, claims = [], copy, epochs } = fields;
   if (!isStrings(refused) || (accepted !== null && !isProposal(accepted))) return undefined;
   if (!isStrings(claims) || (copy !== undefined && !isCopyRecord(copy))) return undefined;
-  return { agreement: { accepted: accepted ?? undefined, refused }, claims, copy };
+  if (epochs !== undefined && !isStoredEpochs(epochs)) return undefined;
+  return { agreement: { accepted: accepted ?? undefined, refused }, claims, copy, epochs };
 }
 
 function isProposal(value: unknown): value is Proposal {
@@ -208,6 +231,12 @@ function isCopyRecord(value: unknown): value is CopyRecord {
   if (typeof value !== "object" || value === null) return false;
   const { diskId, original }: { diskId?: unknown; original?: unknown } = value;
   return typeof diskId === "string" && typeof original === "string";
+}
+
+function isStoredEpochs(value: unknown): value is StoredEpochs {
+  if (typeof value !== "object" || value === null) return false;
+  const { clusterId, held, required }: { clusterId?: unknown; held?: unknown; required?: unknown } = value;
+  return typeof clusterId === "string" && Number.isSafeInteger(held) && Number.isSafeInteger(required);
 }
 
 function isStrings(value: unknown): value is readonly string[] {

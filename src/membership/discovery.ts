@@ -52,9 +52,9 @@ export interface DiscoveryOptions {
    * be written.
    */
   readonly confirm: (claim: DiskClaim) => Promise<boolean>;
-  /** Whether an operator declared the disk of a node lost. */
+  /** Whether a recovery has excluded a node's data folder. */
   readonly isLost: (handshake: Handshake) => boolean;
-  /** Called when `node` reports that this node's disk was declared lost. */
+  /** Called when `node` reports that a recovery has excluded this node's data folder. */
   readonly foundLost: (node: NodeId) => void;
   /**
    * Called when the process at `address` owns this node id, and has recorded that this process claims the same disk id

@@ -22,6 +22,7 @@ import type { Timer } from "../host/clock.ts";
 import { newClusterId } from "../model/cluster-id.ts";
 import { bootstrapVotersMax } from "../model/cluster-options.ts";
 import { DataFolderError } from "../model/disk-errors.ts";
+import { type Epochs, excludes, noEpochs } from "../model/epochs.ts";
 import { invalidField, TailraceError } from "../model/errors.ts";
 import { type Member, type MemberList, mayBeUp } from "../model/member.ts";
 import { type NodeId, nodeOf, type ReplicaId, replicaId } from "../raft/types.ts";
@@ -64,6 +65,7 @@ export class Membership implements MemberList, MemberService {
   readonly staysOut: Promise<void>;
   readonly #options: MembershipOptions;
   readonly #settings: MembershipSettings;
+  readonly #file: BootstrapFile;
   readonly #bootstrap: BootstrapDriver;
   readonly #discovery: Discovery;
   readonly #claims: DiskClaims;
@@ -102,6 +104,7 @@ export class Membership implements MemberList, MemberService {
     if (bootstrapExpect > bootstrapVotersMax)
       throw new RangeError(`bootstrapExpect must be at most ${bootstrapVotersMax}`);
     this.#options = options;
+    this.#file = file;
     this.#settings = { ...defaultMembershipSettings, ...options.settings };
     const { probeIntervalMs, slowProbeIntervalMs } = this.#settings;
     this.#clusterId = clusterId ?? "";
@@ -147,7 +150,7 @@ export class Membership implements MemberList, MemberService {
       isActive: () => this.#gossip !== undefined,
       ownsNodeId: () => this.#ownsNodeId,
       confirm: (claim) => this.#claims.confirm(claim),
-      isLost: ({ node, disk }) => options.isLost(node, disk),
+      isLost: (peer) => this.#excludes(peer) || options.isLost(peer.node, peer.disk),
       foundLost: (node) => this.#endAsLost(node),
       foundOriginal: (address) => void this.#resolveDuplicate(address),
       isSearching: () => this.#clusterId === "",
@@ -185,6 +188,22 @@ export class Membership implements MemberList, MemberService {
   get foundingLevel(): string | undefined {
     const { accepted } = this.#bootstrap;
     return accepted?.clusterId === this.#clusterId ? accepted.level : undefined;
+  }
+
+  /** Those of this node's data folder. */
+  get epochs(): Epochs {
+    return this.#file.epochsIn(this.#clusterId);
+  }
+
+  /** Resolves when they are durable. @throws {NoSpaceError | DiskError} */
+  raiseEpochs(epochs: Epochs): Promise<void> {
+    return this.#file.raiseEpochs(this.#clusterId, epochs);
+  }
+
+  /** Sends a handshake now. If a recovery has excluded this node, the response ends it. */
+  probe(node: NodeId): void {
+    const address = this.peerAddressOf(node);
+    if (address !== undefined && !this.#isStopped) void this.#discovery.probe(address);
   }
 
   /** Whether this node stays out of the cluster because its data folder is a copy. */
@@ -314,7 +333,7 @@ export class Membership implements MemberList, MemberService {
       // A member asks only for the voters, or for a new copy of the first batch.
       const isMember = this.#discovery.latestHandshake(node)?.clusterId === clusterId;
       if (!isMember) this.#options.logger.info({ node }, `Node "${node}" is joining the cluster`);
-      return response;
+      return { ...response, epochs: this.epochs };
     }
     const why = "this node has not created its catalogue _meta yet";
     throw new TailraceError("not_ready", { what: "Cannot join", why, todo: "Try again in a moment" });
@@ -346,6 +365,10 @@ export class Membership implements MemberList, MemberService {
     return this.#original === undefined && this.#gossip?.ownsNodeId === true;
   }
 
+  #excludes({ clusterId, epochs = noEpochs }: Handshake): boolean {
+    return clusterId === this.#clusterId && excludes(this.epochs, epochs);
+  }
+
   /**
    * An active member has the same disk id, so this process must stay out of the cluster. Finds out whether this process
    * shares that member's data folder or runs on a copy of it.
@@ -375,16 +398,16 @@ export class Membership implements MemberList, MemberService {
   }
 
   /**
-   * Ends the process because its disk was declared lost. The cluster has continued without this node's data, so this
-   * node's votes and acknowledgements must not count.
+   * Ends the process because a recovery has excluded its folder. The cluster has continued without this node's data, so
+   * this node's votes and acknowledgements must not count.
    */
   #endAsLost(by: NodeId): void {
     const { folder, mustEnd } = this.#options;
     this.stop();
-    const what = `The disk of ${folder} was declared lost by "tailrace cluster recover", according to node "${by}"`;
+    const what = `The disk of ${folder} was declared lost by "tailrace cluster recover", according to node "${by}". A recovery excludes every folder that doesn't take part in it`;
     const hint =
-      "To use this node again, move the folder away and start with an empty one. Keep the folder: it may have records that the " +
-      "cluster lost";
+      'Move the folder away, start the node with an empty one, and run "tailrace cluster status". Keep the old folder: it may have ' +
+      "records that the cluster lost";
     mustEnd(new DataFolderError(what, hint));
   }
 
@@ -432,6 +455,7 @@ export class Membership implements MemberList, MemberService {
       nowMicros: clock.nowMicros(),
       bootstrapExpect: this.#clusterId === "" ? this.#expect : 0,
       levels: supportedLevels,
+      epochs: this.epochs,
       knownPeers: knownPeers.slice(0, namedPeersMax),
     };
   }
@@ -504,10 +528,13 @@ export class Membership implements MemberList, MemberService {
   async #join(clusterId: string, nodes: readonly Handshake[]): Promise<void> {
     if (this.#isJoining) return;
     this.#isJoining = true;
-    const { net, nodeId, throttledLog } = this.#options;
+    const { net, nodeId, throttledLog, isEmpty } = this.#options;
     for (const { node, peerAddress } of nodes) {
       try {
         const response = await net.join(peerAddress, clusterId, nodeId);
+        // rule only-empty-folder-gets-epochs: an excluded folder joins too if its catalogue is unreadable
+        const epochs = isEmpty ? response.epochs : undefined;
+        if (epochs) await this.#file.raiseEpochs(clusterId, epochs);
         // During the request, this node may have accepted a bootstrap proposal or found a second cluster.
         const isSure =
           !this.#bootstrap.accepted && this.#discovery.clusters().size === 1 && this.#discovery.rejection === undefined;

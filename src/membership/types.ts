@@ -5,6 +5,7 @@
  */
 
 import type { Message } from "../gossip/types.ts";
+import type { Epochs } from "../model/epochs.ts";
 import type { Member } from "../model/member.ts";
 import type { NodeId, ReplicaId } from "../raft/types.ts";
 import type { BootstrapMessage } from "./bootstrap.ts";
@@ -26,6 +27,8 @@ export interface FirstMetaBatch {
 export interface JoinResponse {
   readonly firstBatch: FirstMetaBatch;
   readonly voters: readonly ReplicaId[];
+  /** Absent until the cluster's first recovery. */
+  readonly epochs?: Epochs;
 }
 
 /** The handshake: a node introduces itself to a peer that may not know it yet. */
@@ -43,6 +46,8 @@ export interface Handshake extends Pick<Member, "peerAddress" | "apiUrl" | "regi
   readonly bootstrapExpect: number;
   /** The levels that the sender supports. Absent if its version has none. */
   readonly levels?: readonly string[];
+  /** Absent until the cluster's first recovery. */
+  readonly epochs?: Epochs;
   /** The peers that the sender knows. */
   readonly knownPeers: readonly { readonly node: NodeId; readonly peerAddress: string }[];
 }
@@ -60,7 +65,7 @@ export interface HandshakeResponse {
    * those in `Callback.claim`.
    */
   readonly original: string;
-  /** Whether the caller's disk was declared lost. */
+  /** Whether a recovery has excluded the caller's data folder. */
   readonly isLost: boolean;
 }
 

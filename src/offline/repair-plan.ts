@@ -383,13 +383,13 @@ function archiveLines({ checked, logs, catalogue, emptied, bare, isNewDisk, isAl
     const firstOffset = listedEnd ?? seen?.logStart ?? 0;
     const endOffset = Math.max(base.offset, plan.end ? 0 : (seen?.offsets?.endOffset ?? 0));
     if (firstOffset >= endOffset) continue;
-    const next =
+    const outcome =
       plan.end && seen?.list
-        ? `, and reads fail there until you trim the stream to offset ${endOffset}, which deletes the earlier records too`
-        : "";
+        ? `the node lists them again. If an object is missing, reads fail there until you trim the stream to offset ${endOffset}, which deletes the earlier records too`
+        : "they become unreachable";
     lines.push(
       `${describeStream(checked, group)}: the repaired log doesn't list offsets ${firstOffset} to ${endOffset - 1}. If ` +
-        `they are archived, they become unreachable${next}. Prefer another replica, a backup, or "tailrace archive salvage"`,
+        `they are archived, ${outcome}. Prefer another replica, a backup, or "tailrace archive salvage"`,
     );
   }
   if (catalogue !== undefined || emptied.length + bare.length > 0) {
@@ -457,7 +457,7 @@ function logLine(plan: RepairPlan, { log, end, lost, validLostBatches, isOrphan 
 }
 
 /** The voters of the catalogue's log. */
-function votersOf({ journal, names }: CheckedFolder): readonly StoredReplica[] {
+export function votersOf({ journal, names }: CheckedFolder): readonly StoredReplica[] {
   const note = journal?.groups.get(metaGroup)?.state.note;
   return note && note.length > 0 ? votersIn(note) : names.voters;
 }

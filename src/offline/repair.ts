@@ -29,6 +29,7 @@ import { draftName, exchange, isExchangeOpen, writeDraft } from "../log/recovery
 import { keepRepaired } from "../log/repaired-marker.ts";
 import { newClusterId } from "../model/cluster-id.ts";
 import { DataFolderError } from "../model/disk-errors.ts";
+import type { LossPlan } from "../model/loss-plan.ts";
 import { groupOf } from "../replica/cluster-replicas.ts";
 import { becomeSoleVoter } from "../replica/sole-voter.ts";
 import { type CheckedFolder, checkFolder } from "./check/folder-check.ts";
@@ -39,6 +40,7 @@ import { catalogueCheckpoint } from "./new-catalogue.ts";
 import { formerDisks, plannedFolder, Quarantine } from "./quarantine.ts";
 import { recordLoss } from "./record-loss.ts";
 import { renameSegments } from "./rename-segments.ts";
+import { checkWithinPlan } from "./repair-losses.ts";
 import {
   assumesNoPeers,
   dropsBytes,
@@ -61,9 +63,15 @@ import { repeatSoleVoter, takeOver } from "./take-over.ts";
 
 export interface RepairOptions extends RepairRequest {
   readonly acceptLoss?: boolean;
+  /** Accepts the losses that it lists. */
+  readonly saved?: LossPlan | undefined;
   /** With `newDiskId`: the new node id. */
   readonly nodeId?: string;
 }
+
+const growHint =
+  "Next: stop all other nodes, and move their data folders away, even those that were restarted empty: they belong to the old cluster. " +
+  'Start this node, then the others with empty folders, and run "tailrace cluster status"';
 
 export type Print = (lines: readonly string[]) => Promise<void>;
 
@@ -105,6 +113,7 @@ export async function repairOn(host: OfflineHost, folder: string, options: Repai
   const kept = quarantines.map((name) => `${folder}/${name}`).join(" and ");
   await print([
     `repaired: the folder is intact. ${kept === "" ? "Nothing was lost" : `Quarantined data is in ${kept}`}`,
+    step.kind === "prepared" && options.alone ? growHint : 'Next: start the node, and run "tailrace cluster status"',
   ]);
 }
 
@@ -125,7 +134,8 @@ async function nextStep(host: OfflineHost, folder: string, options: RepairOption
     async (checked): Promise<Step> => {
       const plan = await planFor(checked, options, disk);
       if (!isNeeded(plan)) return { kind: "intact" };
-      if (!options.acceptLoss && isCorrupt(checked)) {
+      if (options.saved) checkWithinPlan(plan, options.saved);
+      else if (!options.acceptLoss && isCorrupt(checked)) {
         throw new DataFolderError(
           `${folder} is corrupt`,
           `Run "tailrace repair ${shellWord(folder)}" to see what a repair would lose, then add --accept-loss to this command`,

@@ -3,9 +3,11 @@
  * @module
  */
 import { createClient, type ServiceImpl, type Transport } from "@connectrpc/connect";
+import type { Epochs } from "../model/epochs.ts";
 import type { NodeId, ReplicaId } from "../raft/types.ts";
-import { type Copy, PeerService } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
+import { type Copy, type ListCopiesResponse, PeerService } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
+import { epochsMessage, readEpochs } from "./epochs.ts";
 import { inCluster } from "./peer-call.ts";
 
 /** The state of one replica's log. */
@@ -33,6 +35,10 @@ export interface NodeCopies {
   /** The ids of the node and its disk, as `NODE/DISK`. */
   readonly disk: string;
   readonly copies: readonly StreamCopy[];
+  /** Absent until the cluster's first recovery. */
+  readonly epochs?: Epochs;
+  /** The node has applied the changes of the catalogue below this index. 0 while it starts. Absent if it can't tell. */
+  readonly catalogueEnd?: number;
 }
 
 /** Selects a part of a node's copies. */
@@ -40,6 +46,8 @@ export interface CopiesPage {
   readonly fromGroup: number;
   readonly maxCount: number;
   readonly withPlaceholders: boolean;
+  /** Whatever their voters. */
+  readonly withAll: boolean;
 }
 
 /** Ids of groups. `end` is exclusive. */
@@ -65,11 +73,12 @@ export function copiesService(
   own: (clusterId: string, nodes: readonly NodeId[], page: CopiesPage) => NodeCopies | undefined,
 ): Pick<ServiceImpl<typeof PeerService>, "listCopies"> {
   return {
-    listCopies: ({ clusterId, nodeIds, fromGroup, maxCopies, withPlaceholders }) => {
+    listCopies: ({ clusterId, nodeIds, fromGroup, maxCopies, withPlaceholders, withAll }) => {
       const page = {
         fromGroup: toPosition(fromGroup, "from_group"),
         maxCount: maxCopies || Number.POSITIVE_INFINITY,
         withPlaceholders,
+        withAll,
       };
       const found = inCluster(own(clusterId, nodeIds, page));
       const copies = found.copies.map(({ voters, group, term, endIndex, endOffset, ...copy }) => ({
@@ -81,7 +90,13 @@ export function copiesService(
         endOffset: fromPosition(endOffset),
       }));
       const last = copies[page.maxCount - 1];
-      return { disk: found.disk, copies, nextGroup: last ? last.group + 1n : 0n };
+      return {
+        disk: found.disk,
+        copies,
+        nextGroup: last ? last.group + 1n : 0n,
+        epochs: epochsMessage(found.epochs),
+        ...(found.catalogueEnd !== undefined && { catalogueEnd: fromPosition(found.catalogueEnd) }),
+      };
     },
   };
 }
@@ -89,6 +104,7 @@ export function copiesService(
 /**
  * Asks a node for its copies of the streams with a voter on one of `nodes`.
  * @param options.groups The groups of interest. The result may include others.
+ * @param options.withAll Also asks for the copies with other voters. An older version ignores that.
  * @returns Undefined if the node doesn't respond, or if another node has its address now.
  */
 export async function askCopies(
@@ -96,24 +112,33 @@ export async function askCopies(
   clusterId: string,
   node: NodeId,
   nodes: readonly NodeId[],
-  { timeoutMs = copiesTimeoutMs, groups = allGroups } = {},
+  { timeoutMs = copiesTimeoutMs, groups = allGroups, withAll = false } = {},
 ): Promise<NodeCopies | undefined> {
   const client = createClient(PeerService, transport);
   const copies: StreamCopy[] = [];
   const maxCopies = Math.min(copiesPerPageMax, groups.end - groups.start);
   try {
-    for (let fromGroup = fromPosition(groups.start), firstDisk: string | undefined; ; ) {
-      const request = { clusterId, nodeIds: [...nodes], fromGroup, maxCopies, withPlaceholders: true };
-      const { disk, copies: page, nextGroup } = await client.listCopies(request, { timeoutMs });
-      firstDisk ??= disk;
-      if (disk !== firstDisk || disk.slice(0, disk.lastIndexOf("/")) !== node) return undefined;
-      for (const copy of page) copies.push(copyIn(copy));
-      if (nextGroup <= fromGroup || nextGroup >= groups.end) return { disk, copies };
+    for (let fromGroup = fromPosition(groups.start), first: ListCopiesResponse | undefined; ; ) {
+      const request = { clusterId, nodeIds: [...nodes], fromGroup, maxCopies, withPlaceholders: true, withAll };
+      const response = await client.listCopies(request, { timeoutMs });
+      const { disk, nextGroup } = response;
+      first ??= response;
+      if (disk !== first.disk || disk.slice(0, disk.lastIndexOf("/")) !== node) return undefined;
+      for (const copy of response.copies) copies.push(copyIn(copy));
+      if (nextGroup <= fromGroup || nextGroup >= groups.end) return { ...nodeIn(first), copies };
       fromGroup = nextGroup;
     }
   } catch {
     return undefined;
   }
+}
+
+function nodeIn({ disk, epochs, catalogueEnd }: ListCopiesResponse): Omit<NodeCopies, "copies"> {
+  return {
+    disk,
+    ...(epochs && { epochs: readEpochs(epochs) }),
+    ...(catalogueEnd !== undefined && { catalogueEnd: toPosition(catalogueEnd, "catalogue_end") }),
+  };
 }
 
 function copyIn({ group, replica, voters, term, endIndex, endOffset, isLed, isCorrupt }: Copy): StreamCopy {

@@ -8,6 +8,7 @@ import { create, toBinary } from "@bufbuild/protobuf";
 import { isRefused } from "../base/http2-errors.ts";
 import type { EventLoop } from "../host/clock.ts";
 import type { Hash } from "../host/hash.ts";
+import type { Epochs } from "../model/epochs.ts";
 import type { BatchTrace, ReplicationTraces } from "../model/trace.ts";
 import type { Hello } from "../raft/inputs.ts";
 import type { FollowerMessage, LeaderMessage, NodeId } from "../raft/types.ts";
@@ -27,6 +28,7 @@ export interface FollowerSessionOptions {
   readonly hello: Hello;
   readonly driver: RaftDriver;
   readonly clusterId: string;
+  readonly epochs?: () => Epochs;
   readonly clock: EventLoop;
   readonly hash: Hash;
   readonly onProtocolError: (node: NodeId, error: unknown) => void;
@@ -53,7 +55,7 @@ export class FollowerSession implements StreamReader, BatchReader {
   constructor(client: PeerClient, options: FollowerSessionOptions) {
     this.#options = options;
     this.#call = client.stream(sessionPath, this);
-    const hello = helloMessage(options.clusterId, options.hello);
+    const hello = helloMessage(options.clusterId, options.hello, options.epochs?.());
     this.#call.write(toBinary(SessionRequestSchema, create(SessionRequestSchema, { hello })));
   }
 

@@ -23,6 +23,7 @@ import type {
   JoinResponse as WireJoinResponse,
 } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
+import { epochsMessage, readEpochs } from "./epochs.ts";
 import { checkReplica, missingField, unknownKind } from "./message-checks.ts";
 
 /** Version of the peer protocol. */
@@ -34,11 +35,12 @@ const textMaxBytes = 255;
 const whyMaxLength = 1000;
 
 export function handshakeMessage(handshake: Handshake): MessageInitShape<typeof GreetingSchema> {
-  const { node, disk, apiUrl, nowMicros, knownPeers, levels = [], ...sameNames } = handshake;
+  const { node, disk, apiUrl, nowMicros, knownPeers, levels = [], epochs, ...sameNames } = handshake;
   return {
     ...sameNames,
     protocol: peerProtocol,
     levels: [...levels],
+    epochs: epochsMessage(epochs),
     nodeId: node,
     diskId: disk,
     apiAddress: apiUrl,
@@ -62,6 +64,7 @@ export function readHandshake(greeting: Greeting | undefined): Handshake {
   const levels = supportedLevels.filter((level) => greeting.levels.includes(level));
   return {
     ...(levels.length > 0 && { levels }),
+    ...(greeting.epochs && { epochs: readEpochs(greeting.epochs) }),
     node,
     disk,
     instance,
@@ -175,12 +178,17 @@ export function readPropose({ from, kind }: ProposeRequest): BootstrapMessage {
   }
 }
 
-export function joinResponse({ firstBatch, voters }: JoinResponse): MessageInitShape<typeof JoinResponseSchema> {
+export function joinResponse({
+  firstBatch,
+  voters,
+  epochs,
+}: JoinResponse): MessageInitShape<typeof JoinResponseSchema> {
   return {
     checkpoint: firstBatch.checkpoint,
     startOffset: fromPosition(firstBatch.startOffset),
     appendTimeMicros: fromPosition(firstBatch.appendTimeMicros),
     voters: [...voters],
+    epochs: epochsMessage(epochs),
   };
 }
 
@@ -190,6 +198,7 @@ export function readJoinResponse({
   startOffset,
   appendTimeMicros,
   voters,
+  epochs,
 }: WireJoinResponse): JoinResponse {
   // The voter of a formerly standalone or restored node has no node id in the logs of other nodes.
   for (const voter of voters) checkReplica(voter.startsWith("/") ? `unnamed${voter}` : voter, "voters");
@@ -200,6 +209,7 @@ export function readJoinResponse({
       appendTimeMicros: toPosition(appendTimeMicros, "append_time_micros"),
     },
     voters,
+    ...(epochs && { epochs: readEpochs(epochs) }),
   };
 }
 

@@ -4,6 +4,7 @@
  */
 
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
+import type { Epochs } from "../model/epochs.ts";
 import { invalidField } from "../model/errors.ts";
 import type { BatchTrace } from "../model/trace.ts";
 import type { Hello } from "../raft/inputs.ts";
@@ -20,12 +21,18 @@ import {
   type LeaderMessage as WireLeaderMessage,
 } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
+import { epochsMessage } from "./epochs.ts";
 import { checkReplica, unknownKind } from "./message-checks.ts";
 
 /** The handshake that starts a session. */
-export function helloMessage(clusterId: string, { from, disk, incarnation, number }: Hello): HelloMessage {
+export function helloMessage(
+  clusterId: string,
+  { from, disk, incarnation, number }: Hello,
+  own?: Epochs,
+): HelloMessage {
   const counts = { incarnation: fromPosition(incarnation), number: fromPosition(number) };
-  return create(HelloSchema, { clusterId, nodeId: from, diskId: disk, ...counts, takesPieces: true });
+  const epochs = epochsMessage(own);
+  return create(HelloSchema, { clusterId, nodeId: from, diskId: disk, ...counts, takesPieces: true, epochs });
 }
 
 /** @throws {TailraceError} `invalid_field`. */

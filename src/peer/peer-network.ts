@@ -15,6 +15,7 @@ import type { RaftDriver } from "../replica/raft-driver.ts";
 import { PeerService } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
 import { RaftCallQueue } from "./call-queue.ts";
+import { epochsMessage } from "./epochs.ts";
 import { FollowerSession } from "./follower-session.ts";
 import { callMessage } from "./messages.ts";
 import { PeerClient, type PeerConnection } from "./peer-client.ts";
@@ -61,10 +62,15 @@ export class PeerNetwork implements PeerNet {
   /** Ends all sessions, and opens no more. */
   close(): void {
     this.#isClosed = true;
-    for (const session of this.#followerSessions.values()) session.end();
-    this.sessions.close();
+    this.endSessions([]);
     for (const { client } of this.#peers.values()) client.close();
     this.#peers.clear();
+  }
+
+  /** Ends the sessions with all nodes but `kept`, in both directions. */
+  endSessions(kept: readonly NodeId[]): void {
+    for (const [node, session] of this.#followerSessions) if (!kept.includes(node)) session.end();
+    this.sessions.close(kept);
   }
 
   /** Closes the connections to former addresses. Another node may answer there, and keep a session alive. */
@@ -111,8 +117,9 @@ export class PeerNetwork implements PeerNet {
 
   async #send(to: NodeId, calls: readonly RaftCall[]): Promise<void> {
     const { clusterId, node: nodeId } = this.#options;
+    const epochs = epochsMessage(this.#options.epochs?.());
     await this.#reach(to)?.service.call(
-      { clusterId, nodeId, calls: calls.map(callMessage), atReserve: this.#driver().space.isAtReserve },
+      { clusterId, nodeId, calls: calls.map(callMessage), atReserve: this.#driver().space.isAtReserve, epochs },
       { timeoutMs: callTimeoutMs },
     );
   }

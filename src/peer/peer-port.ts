@@ -25,6 +25,7 @@ import type { LocalStreams } from "../stream/local-streams.ts";
 import type { EndsSource } from "../stream/stream-ends.ts";
 import { ForkService, GossipService, LeaseService, PeerService } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { copiesService } from "./copies.ts";
+import { epochsService } from "./epochs.ts";
 import { gossipService } from "./gossip-network.ts";
 import { healthService, type NodeHealth } from "./health.ts";
 import { latestCallersService } from "./latest-callers.ts";
@@ -52,6 +53,8 @@ export interface PeerPortOptions {
    * given cluster.
    */
   readonly copies: Parameters<typeof copiesService>[0];
+  /** If absent, this node takes no part in recoveries. */
+  readonly raiseEpochs?: Parameters<typeof epochsService>[0];
   /** The system streams. If absent, other nodes can't create them or append audit entries. */
   readonly systemStreams?: (clusterId: string) => SystemStreams | undefined;
   /**
@@ -235,6 +238,7 @@ function handlers(options: PeerPortOptions): readonly UniversalHandler[] {
     ...memberService(member),
     ...healthService(health),
     ...copiesService(copies),
+    ...epochsService(options.raiseEpochs ?? (() => undefined)),
     ...systemStreamsService(systemStreams),
     ...proposalsService(proposals, errorMapper(logger, messageMaxBytes)),
     ...latestCallersService(latestCallers),

@@ -6,6 +6,7 @@
 
 import { Code, ConnectError } from "@connectrpc/connect";
 import type { EventLoop } from "../host/clock.ts";
+import { type Epochs, excludes, noEpochs } from "../model/epochs.ts";
 import type { ReplicationTraces } from "../model/trace.ts";
 import type { Hello } from "../raft/inputs.ts";
 import type { LeaderMessage, NodeId, RaftCall, ReplicaId } from "../raft/types.ts";
@@ -14,6 +15,7 @@ import { mayWait } from "../replica/urgency.ts";
 import type { CallRequest, CloseRequest, ConfirmRequest, RangeRequest } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
+import { readEpochs } from "./epochs.ts";
 import { nodeOfReplica } from "./message-checks.ts";
 import { endsFetch, readCall, readHello } from "./messages.ts";
 import { Outbox } from "./outbox.ts";
@@ -28,7 +30,9 @@ export interface PeerServiceOptions {
   readonly onProtocolError: (node: NodeId, error: unknown) => void;
   /** Closes a log permanently. @throws {NotLeaderError} if this node doesn't lead it. */
   readonly endLog: (group: number) => Promise<number>;
-  /** Whether an operator declared a replica's disk lost. Messages from such a replica are rejected. */
+  /** Those of this node's data folder. Default: none. */
+  readonly epochs?: () => Epochs;
+  /** Whether the catalogue lists a replica's disk as lost. Messages from such a replica are rejected. */
   readonly isLost: (replica: ReplicaId) => boolean;
   /** Whether a node may open a session, or send these calls, now. Default: yes. */
   readonly admits?: (node: NodeId, calls: readonly RaftCall[]) => boolean;
@@ -51,9 +55,10 @@ export class PeerSessions {
 
   /** The RPCs on the peer port. */
   readonly service = {
-    call: ({ clusterId, nodeId, calls, atReserve }: CallRequest, sender: PeerCall) => {
+    call: ({ clusterId, nodeId, calls, atReserve, epochs }: CallRequest, sender: PeerCall) => {
       this.#checkCluster(clusterId, nodeId);
       checkSender(sender, nodeId);
+      this.#checkEpochs(nodeId, readEpochs(epochs));
       const read = calls.map(readCall);
       for (const { from } of read) {
         checkSender(sender, nodeOfReplica(from));
@@ -92,8 +97,9 @@ export class PeerSessions {
     this.#outboxes.get(hello)?.end();
   }
 
-  close(): void {
-    for (const outbox of this.#outboxes.values()) outbox.end();
+  /** Ends the sessions of all nodes but `kept`. */
+  close(kept: readonly NodeId[] = []): void {
+    for (const [{ from }, outbox] of this.#outboxes) if (!kept.includes(from)) outbox.end();
   }
 
   /** Accepts a session that another node opened. */
@@ -103,6 +109,7 @@ export class PeerSessions {
     this.#checkCluster(handshake.clusterId, handshake.nodeId);
     const hello = readHello(handshake);
     checkSender(call, hello.from);
+    this.#checkEpochs(hello.from, readEpochs(handshake.epochs));
     this.#checkReplica(`${hello.from}/${hello.disk}/0`);
     this.#checkAdmitted(hello.from, []);
     const driver = this.#driver();
@@ -142,6 +149,14 @@ export class PeerSessions {
   #checkAdmitted(node: NodeId, calls: readonly RaftCall[]): void {
     if (this.#options.admits?.(node, calls) !== false) return;
     throw new ConnectError("This node has not confirmed that its data folder is current", Code.Unavailable);
+  }
+
+  #checkEpochs(node: NodeId, peer: Epochs): void {
+    const own = this.#options.epochs?.() ?? noEpochs;
+    // rule exclusion-is-mutual: an excluded node could otherwise lead its peers, and commit with their acknowledgements
+    if (!excludes(own, peer) && !excludes(peer, own)) return;
+    const which = excludes(own, peer) ? `node ${node}` : "this node";
+    throw new ConnectError(`A recovery has excluded the data folder of ${which}`, Code.FailedPrecondition);
   }
 
   #checkReplica(replica: ReplicaId): void {

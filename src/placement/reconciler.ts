@@ -25,7 +25,7 @@ import type { RaftDriver } from "../replica/raft-driver.ts";
 import type { ReplicaGroup } from "../replica/replica-group.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup } from "../stream/meta-log.ts";
-import type { StoredStream } from "../wire/catalogue.ts";
+import { barredNodes, type StoredStream } from "../wire/catalogue.ts";
 import { EvenVotersWarning } from "./even-voters.ts";
 import { GroupViews, type Wanted } from "./group-views.ts";
 import { LeaderHints } from "./leader-hints.ts";
@@ -359,14 +359,14 @@ export class Reconciler {
 
   #metaView(meta: Group, members: readonly Member[]): MetaView {
     const { driver, streams, votersWanted: wanted } = this.#options;
-    const { added, removed } = streams.catalogue.facts.chosen;
+    const { chosen } = streams.catalogue.facts;
     return {
       self: driver.options.node,
       voters: meta.log.voters.map(nodeOf),
       members,
       wanted,
-      added: new Set(added),
-      removed: new Set(removed),
+      added: new Set(chosen.added),
+      removed: new Set(barredNodes(chosen)),
     };
   }
 

@@ -6,11 +6,22 @@ import type { DescMessage, MessageInitShape } from "@bufbuild/protobuf";
 import { encodeMetaChange, type MetaChange } from "../catalogue/change.ts";
 import { PeerService } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { AccessService } from "../wire/gen/tailrace/v1/access_pb.ts";
-import { ClusterService, type TransferLeadershipRequestSchema } from "../wire/gen/tailrace/v1/cluster_pb.ts";
+import {
+  ClusterService,
+  type RecoveredStream as RecoveredMessage,
+  type TransferLeadershipRequestSchema,
+} from "../wire/gen/tailrace/v1/cluster_pb.ts";
 import { StreamService } from "../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
+import { plannedLossMessage } from "../wire/recovery.ts";
 import { settingsMessage } from "../wire/settings.ts";
-import type { LeadershipMoved, LeadershipRequest, RecoveredStream } from "./cluster-view.ts";
+import type {
+  LeadershipMoved,
+  LeadershipRequest,
+  RecoveredStream,
+  RecoveryReport,
+  RecoveryRequest,
+} from "./cluster-view.ts";
 import { callPeer, type PeerCallOptions, type Peers, type UnaryMethod } from "./peers.ts";
 
 /** `ClusterChanges`, as calls to another node. They throw the errors of `Peers.call`. */
@@ -19,7 +30,7 @@ export interface LeaderChanges {
   addVoter(node: string): Promise<readonly string[]>;
   removeVoter(node: string, force: boolean): Promise<readonly string[]>;
   transferLeadership(request: LeadershipRequest): Promise<LeadershipMoved>;
-  recoverStreams(lostNodes: readonly string[], acceptLoss: boolean): Promise<readonly RecoveredStream[]>;
+  recoverStreams(request: RecoveryRequest): Promise<RecoveryReport>;
   resumeRepaired(copies: RepairedCopies): Promise<ResumeProgress>;
 }
 
@@ -77,19 +88,30 @@ export function clusterAt(peers: Peers, node: string, callOptions: PeerCallOptio
       const { waitingIds, missingNodeIds } = await call(PeerService.method.resumeRepaired, request);
       return { waitingIds: waitingIds.map((id) => toPosition(id, "waiting_ids")), missing: missingNodeIds };
     },
-    recoverStreams: async (lostNodes, acceptLoss) => {
-      const request = { lostNodeIds: [...lostNodes], acceptLoss };
-      const { streams } = await call(recoverStreams, request);
-      return streams.map(({ stream, nodeId, endOffset, lostNodeIds, missingNodeIds, recovered, corrupt }) => ({
-        name: stream,
-        node: nodeId === "" ? undefined : nodeId,
-        endOffset: toPosition(endOffset, "end_offset"),
-        lost: lostNodeIds,
-        missing: missingNodeIds,
-        isRecovered: recovered,
-        ...(corrupt && { isCorrupt: corrupt }),
-      }));
+    recoverStreams: async ({ lostNodes, accepted }) => {
+      const plan =
+        typeof accepted === "object"
+          ? { clusterId: accepted.subject, losses: accepted.losses.map(plannedLossMessage) }
+          : undefined;
+      const request = { lostNodeIds: [...lostNodes], acceptLoss: accepted === "any", plan };
+      const { clusterId, streams, downNodeIds } = await call(recoverStreams, request);
+      return { clusterId, streams: streams.map(recoveredIn), down: downNodeIds };
     },
+  };
+}
+
+function recoveredIn(message: RecoveredMessage): RecoveredStream {
+  return {
+    id: toPosition(message.streamId, "stream_id"),
+    name: message.stream,
+    node: message.nodeId === "" ? undefined : message.nodeId,
+    endOffset: toPosition(message.endOffset, "end_offset"),
+    term: toPosition(message.lastTerm, "last_term"),
+    lost: message.lostNodeIds,
+    corrupt: message.corruptNodeIds,
+    missing: message.missingNodeIds,
+    isRecovered: message.recovered,
+    ...(message.corrupt && { isCorrupt: true }),
   };
 }
 

@@ -6,6 +6,7 @@
 
 import type { MetaChange } from "../catalogue/change.ts";
 import type { Exposure } from "../model/exposure.ts";
+import type { LossPlan } from "../model/loss-plan.ts";
 import type { Member } from "../model/member.ts";
 import type { Notice } from "../model/notice.ts";
 import type { Requester } from "../stream/types.ts";
@@ -153,18 +154,38 @@ export interface LeadershipMoved {
   readonly failure: string | undefined;
 }
 
+export interface RecoveryRequest {
+  /** The nodes whose disks are permanently lost. */
+  readonly lostNodes: readonly string[];
+  /** The losses that the operator accepts. Undefined for a dry run. */
+  readonly accepted: "any" | Pick<LossPlan, "subject" | "losses"> | undefined;
+}
+
+export interface RecoveryReport {
+  /** Empty if the leader is too old for plans. */
+  readonly clusterId: string;
+  readonly streams: readonly RecoveredStream[];
+  /** The nodes that may have copies, and don't answer. */
+  readonly down: readonly string[];
+}
+
 /** A stream that permanently lost a majority of its copies. */
 export interface RecoveredStream {
+  readonly id: number;
   readonly name: string;
   /** The node with the most complete copy. Undefined if there is none: the stream starts again, empty. */
   readonly node: string | undefined;
   /** The end of that copy. Later records are lost. */
   readonly endOffset: number;
+  /** The term of that copy's last batch. */
+  readonly term: number;
   /** Nodes whose copies are lost. */
   readonly lost: readonly string[];
-  /** Nodes that hold other copies, but don't respond. The recovery waits for them. */
+  /** Other nodes whose copies are corrupt. */
+  readonly corrupt: readonly string[];
+  /** Nodes that may have other copies on a disk that doesn't run. The operator must start or name them. */
   readonly missing: readonly string[];
-  /** The stream accepts appends again. */
+  /** The stream has a leader again. */
   readonly isRecovered: boolean;
   /** The copy on `node` must be repaired first. */
   readonly isCorrupt?: true;
@@ -184,15 +205,8 @@ export interface ClusterChanges {
    */
   removeVoter(node: string, force: boolean, requester: Requester): Promise<readonly string[]>;
   transferLeadership(request: LeadershipRequest, requester: Requester): Promise<LeadershipMoved>;
-  /**
-   * Recovers the streams that lost a majority of their copies when the disks of `lostNodes` were lost. Resolves with
-   * those streams. If `acceptLoss` is false, the streams are only reported.
-   */
-  recoverStreams(
-    lostNodes: readonly string[],
-    acceptLoss: boolean,
-    requester: Requester,
-  ): Promise<readonly RecoveredStream[]>;
+  /** Reports the streams that have lost a majority of their copies, and recovers them if their loss is accepted. */
+  recoverStreams(request: RecoveryRequest, requester: Requester): Promise<RecoveryReport>;
   /**
    * Changes the catalogue: passes the gate for the change's features, and has the leader append it. The change's row in
    * `changeKinds` must have a `request`, which may add errors of its own.

@@ -142,8 +142,15 @@ export interface StoredPolicy {
 export interface ChosenVoters {
   readonly added: readonly string[];
   readonly removed: readonly string[];
-  /** Permanently lost disks, each as `NODE/DISK`. A node with such a disk can't rejoin the cluster. */
+  /** The disks that a released version has given up, each as `NODE/DISK`. They can't rejoin the cluster. */
   readonly lostDisks: readonly string[];
+  /** The removed nodes whose disks a recovery has excluded. With an empty folder, each counts as a new node. */
+  readonly excluded?: readonly string[];
+}
+
+/** The nodes that only an operator can make voters again. */
+export function barredNodes({ removed, excluded = [] }: ChosenVoters): string[] {
+  return removed.filter((node) => !excluded.includes(node));
 }
 
 export const noneChosen: ChosenVoters = { added: [], removed: [], lostDisks: [] };
@@ -422,10 +429,17 @@ export function fromCreator(creator: StoredCreator | undefined): TokenCreator {
   };
 }
 
-export function toChosen({ added, removed, lostDisks }: ChosenVoters): MessageInitShape<typeof VotersChosenSchema> {
-  return { addedNodeIds: [...added], removedNodeIds: [...removed], lostDisks: [...lostDisks] };
+export function toChosen(chosen: ChosenVoters): MessageInitShape<typeof VotersChosenSchema> {
+  const { added, removed, lostDisks, excluded = [] } = chosen;
+  return {
+    addedNodeIds: [...added],
+    removedNodeIds: [...removed],
+    lostDisks: [...lostDisks],
+    excludedNodeIds: [...excluded],
+  };
 }
 
-export function fromChosen({ addedNodeIds: added, removedNodeIds: removed, lostDisks }: VotersChosen): ChosenVoters {
-  return { added, removed, lostDisks };
+export function fromChosen(message: VotersChosen): ChosenVoters {
+  const { addedNodeIds: added, removedNodeIds: removed, lostDisks, excludedNodeIds: excluded } = message;
+  return { added, removed, lostDisks, ...(excluded.length > 0 && { excluded }) };
 }

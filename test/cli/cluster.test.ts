@@ -1,5 +1,6 @@
 /** `tailrace cluster` against nodes of a fake cluster, and against a real standalone node. */
 import assert from "node:assert/strict";
+import * as fs from "node:fs";
 import * as path from "node:path";
 import { after, before, describe, test } from "node:test";
 import { TailraceError } from "../../src/model/errors.ts";
@@ -8,7 +9,8 @@ import type {
   ClusterView,
   LeadershipMoved,
   LeadershipRequest,
-  RecoveredStream,
+  RecoveryReport,
+  RecoveryRequest,
   ServerStatus,
 } from "../../src/routing/cluster-view.ts";
 import { Features } from "../../src/routing/first-use.ts";
@@ -86,11 +88,13 @@ class FakeCluster implements ClusterView {
     return ["a", "b", "c"].filter((voter) => voter !== node);
   }
 
-  async recoverStreams(lostNodes: readonly string[], acceptLoss: boolean): Promise<readonly RecoveredStream[]> {
-    this.asked.push(["recover", lostNodes, acceptLoss]);
-    const lost = { name: "orders", node: "a", endOffset: 1234, lost: ["b", "c"], missing: [], isRecovered: acceptLoss };
-    if (lostNodes.includes("c")) return [lost];
-    return [{ ...lost, name: "payments", node: undefined, endOffset: 0, lost: ["b"] }];
+  async recoverStreams(request: RecoveryRequest): Promise<RecoveryReport> {
+    this.asked.push(["recover", request]);
+    const { lostNodes, accepted } = request;
+    const down = ["b", "c"];
+    const missing = down.filter((node) => !lostNodes.includes(node));
+    const copy = { id: 7, name: "orders", node: "a", endOffset: 1234, term: 3, lost: down, corrupt: [], missing };
+    return { clusterId: "c1", down, streams: [{ ...copy, isRecovered: accepted !== undefined }] };
   }
 
   async transferLeadership(request: LeadershipRequest): Promise<LeadershipMoved> {
@@ -289,34 +293,6 @@ describe("a cluster", () => {
       json: { voters: ["a", "c"] },
     },
     {
-      args: ["recover", "b", "c", "--accept-loss"],
-      asked: ["recover", ["b", "c"], true],
-      ...{
-        code: 0,
-        printed:
-          "STREAM  COPY LEFT  MAY BE LOST                  LOST COPIES  STATE\n" +
-          "orders  a          records from offset 1234 on  b, c         accepts appends\n\n" +
-          "Streams with several replicas are now being copied to other nodes. See tailrace cluster status for the progress.\n" +
-          'Lost offsets are reused. Cursors, groups and subscriptions have moved back to match: do the same for readers that keep their own offset.\nRetention and expiry of the recovered streams are paused. Check the settings, which may have reverted, then run "tailrace streams resume-retention".\n',
-      },
-      json: { stream: "orders", copy: { node: "a", endOffset: 1234 }, lost: ["b", "c"], missing: [], recovered: true },
-    },
-    {
-      args: ["recover", "b"],
-      asked: ["recover", ["b"], false],
-      ...{
-        code: 0,
-        printed:
-          "STREAM    COPY LEFT  MAY BE LOST  LOST COPIES  STATE\n" +
-          "payments  none       all records  b            accepts no appends\n\n" +
-          "A stream without a copy would be recreated with no records.\n" +
-          'Corrupt copies don\'t count, and would be deleted. If one may have more than the copy that is left, first stop its node, run "tailrace repair", and start it again.\n' +
-          "Nothing was changed. If the disks of b are permanently lost, run this again with --accept-loss.\n" +
-          "If a disk still exists, start its node on that disk instead, and nothing is lost.\n",
-      },
-      json: { stream: "payments", copy: null, lost: ["b"], missing: [], recovered: false },
-    },
-    {
       args: ["transfer", "orders", "--to", "b"],
       asked: ["transfer", { kind: "stream", name: "orders", to: "b" }, "a"],
       code: 0,
@@ -345,6 +321,51 @@ describe("a cluster", () => {
       assert.deepEqual(JSON.parse((await cluster(...args, "--json")).stdout), json);
     });
   }
+
+  const planned = { subject: "c1", losses: [{ id: 7, stream: "", from: 1234, term: 3 }] };
+  const applied = ["recover", { lostNodes: ["b", "c"], accepted: planned }];
+
+  test("recover leads from a preview to a plan, and carries it out", { timeout }, async () => {
+    const file = path.join(temporaryFolder(), "plan.json");
+    const early = await cluster("recover", "b", "--save-plan", file);
+    assert.deepEqual([early.code, early.stderr], [1, "tailrace: No plan was saved: first start or name c.\n"]);
+    assert.match(early.stdout, /waiting for c\n.*run "tailrace cluster recover b c --save-plan plan\.json"\.\n$/s);
+    assert.deepEqual(await cluster("recover", "b", "c", "--save-plan", file), {
+      code: 0,
+      stdout:
+        "STREAM  COPY LEFT  MAY BE LOST                  LOST COPIES  STATE\n" +
+        "orders  a          records from offset 1234 on  b, c         accepts no appends\n\n" +
+        "Down: b, c. If a node's disk still exists, start the node with it instead. A recovery excludes their disks for good.\n" +
+        "Nothing was changed.\n" +
+        `Next: only if the disks of b, c are lost for good, run "tailrace cluster recover --plan ${file}".\n`,
+      stderr: "",
+    });
+    // As PowerShell redirects it.
+    const saved = (await cluster("recover", "b", "c", "--save-plan", "-")).stdout;
+    assert.equal(saved, fs.readFileSync(file, "utf8"));
+    fs.writeFileSync(file, `\ufeff${saved.replaceAll("\n", "\r\n")}`, "utf16le");
+    const done = await cluster("recover", "--plan", file);
+    assert.deepEqual([done.code, two.views.a.asked.at(-1)], [0, applied]);
+    assert.match(done.stdout, / recovered\n.*Next: start b, c with empty data folders.*cluster status"\.\n$/s);
+
+    fs.writeFileSync(file, saved.slice(0, -5));
+    assert.match((await cluster("recover", "--plan", file)).stderr, /is not a complete plan/);
+    fs.writeFileSync(file, saved.replace("cluster recover", "restore"));
+    assert.match((await cluster("recover", "--plan", file)).stderr, /is a plan for "tailrace restore"/);
+  });
+
+  test("recover --accept-loss prints its plan, and applies only that", { timeout }, async () => {
+    const { code, stdout, stderr } = await cluster("recover", "b", "c", "--accept-loss", "--json");
+    const row = {
+      stream: "orders",
+      copy: { node: "a", endOffset: 1234 },
+      lost: ["b", "c"],
+      missing: [],
+      recovered: true,
+    };
+    assert.deepEqual([code, JSON.parse(stdout), two.views.a.asked.at(-1)], [0, row, applied]);
+    assert.match(stderr, /^tailrace: giving up records from offset 1234 on of "orders"\n/);
+  });
 
   test("a rejected change exits with 1 and prints a hint", { timeout }, async () => {
     assert.deepEqual(await cluster("add", "bad"), {

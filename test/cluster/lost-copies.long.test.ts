@@ -43,12 +43,12 @@ test("streams continue without the copies on two lost disks", { timeout: 240_000
     assert.match(status.stdout, /"tailrace cluster recover d e"/);
 
     const done = await run(other, ["cluster", "recover", "d", "e", "--accept-loss"]);
-    for (const name of names) assert.match(done.stdout, new RegExp(`^${name} +[abc] .* accepts appends$`, "m"));
+    for (const name of names) assert.match(done.stdout, new RegExp(`^${name} +[abc] .* recovered$`, "m"));
     await append(asked, streams, "second", 1);
     const { body } = await fetch(`${asked.url}/metrics`).then(async (answer) => ({ body: await answer.text() }));
     assert.match(body, /^tailrace_gossip_members\{state="dead"\} 0$/m, "nodes that were removed are not down");
     const again = await run(asked, ["cluster", "recover", "d", "e", "--accept-loss"]);
-    assert.match(again.stdout, /^The loss of .* has not cost any stream a majority.*an earlier run/);
+    assert.match(again.stdout, /^No stream was left to recover/);
 
     // The disks were not lost after all. Together they are a majority of these streams' old voters.
     for (const node of lost) node.start();
@@ -105,7 +105,7 @@ test("streams with one copy continue when new nodes reuse the addresses of the l
     await cluster.start(["new0", "new1"]);
 
     const { stdout } = await run(asked, ["cluster", "recover", "d", "e", "--accept-loss"]);
-    const recovered = streams.filter((name) => new RegExp(`^${name} .* accepts appends$`, "m").test(stdout));
+    const recovered = streams.filter((name) => new RegExp(`^${name} .* recovered$`, "m").test(stdout));
     assert.ok(recovered.length > 0, stdout);
     await append(asked, recovered, "second", 0);
     const kept = streams.filter((name) => !recovered.includes(name));

@@ -68,7 +68,7 @@ test("a folder from before the cluster grew acknowledges nothing, and an empty o
     a.start({ seeds });
     // This stream had no placement, and its only replica was on the lost disk.
     await until(async () => /no leader.*single/.test(`${(await runCli(b.url, ["cluster", "status"])).stdout}`));
-    assert.match(await succeed(b, "cluster", "recover", "a", "--accept-loss"), /^single .*accepts appends/m);
+    assert.match(await succeed(b, "cluster", "recover", "a", "--accept-loss"), /^single +none .* recovered$/m);
     await a.ready();
     await succeed(a, "cluster", "status");
     await b.end("SIGKILL");

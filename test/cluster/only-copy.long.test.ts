@@ -64,7 +64,7 @@ test("the only copy of a stream is never abandoned silently", { timeout: 400_000
     await third.end("SIGKILL");
     await untilReported(left, "the stream has no leader", ({ cluster: view }) => view?.leaderless === 1n);
     await until(async () => (await runCli(left.url, ["cluster", "recover", third.id])).code === 0);
-    assert.match(await run(left, ["recover", third.id, "--accept-loss"]), /^single +none .* accepts appends$/m);
+    assert.match(await run(left, ["recover", third.id, "--accept-loss"]), /^single +none .* recovered$/m);
     await append(left, 0n);
   });
 });
@@ -110,12 +110,12 @@ test("a stream that has moved to a disk that is set aside is emptied only if tha
       String((await runCli(second.url, ["cluster", "recover", first.id, ...args])).stdout);
     await until(async () => (await recover()).includes("all records"));
     assert.match(await recover("--accept-loss"), new RegExp(`^single .* waiting for ${second.id}$`, "m"));
-    assert.match(await recover(second.id, "--accept-loss"), /^single .* accepts appends$/m);
+    assert.match(await recover(second.id, "--accept-loss"), /^single .* recovered$/m);
     await append(second, 0n);
   });
 });
 
-test("a stream that was moving off a disk that is set aside waits for that node alone, also after a partial recovery", {
+test("a stream that was moving off a disk that is set aside waits for that node", {
   timeout: 400_000,
 }, async () => {
   await withCluster({ nodes: 5, args: ["--voters-wanted", "5"] }, async (cluster) => {
@@ -133,7 +133,7 @@ test("a stream that was moving off a disk that is set aside waits for that node 
     await until(() => votesIn(second, "_meta").catch(() => false));
     await remove(first, second);
 
-    // The stream's new node never gets the records. It is lost with other streams, which don't have to wait.
+    // The stream's new node never gets the records. It is lost with other streams, which wait too.
     const voters = cluster.others(first).filter((node) => node !== second);
     let placed: ClusterNode | undefined;
     await until(async () => {
@@ -157,11 +157,10 @@ test("a stream that was moving off a disk that is set aside waits for that node 
       String((await runCli(asked.url, ["cluster", "recover", third.id, ...args])).stdout);
     const waits = new RegExp(`^single .* waiting for ${second.id}$`, "m");
     await until(async () => (await recover()).includes("all records"));
-    const partial = await recover("--accept-loss");
-    assert.match(partial, /^pair-.* accepts appends$/m);
-    assert.match(partial, waits);
-    await until(async () => waits.test(await recover()));
-    assert.match(await recover(second.id, "--accept-loss"), /^single .* accepts appends$/m);
+    const rejected = await recover("--accept-loss");
+    assert.doesNotMatch(rejected, / recovered$/m);
+    assert.match(rejected, waits);
+    assert.match(await recover(second.id, "--accept-loss"), /^single .* recovered$/m);
     await append(asked, 0n);
   });
 });

@@ -60,7 +60,7 @@ const cases: readonly Case[] = [
     name: "of three repaired replicas, the longest continues, and cursors move back",
     loses: { a: 1, b: 2, c: 1 },
     isRepaired: true,
-    row: /^orders +b +records from offset 8 on +a, b, c /m,
+    row: /^orders +b +records from offset 8 on +a, c /m,
     kept: 8,
   },
   {

@@ -60,7 +60,7 @@ test("after a recovery, nodes without a replica forget the lost end and close", 
   });
 });
 
-test("an observer that has missed a recovery drops its longer copy", options, async () => {
+test("a frozen observer must be named, and then stays out with its longer copy", options, async () => {
   await withCluster({ nodes: 4, voters: 3, start: 3 }, async (cluster) => {
     const [a, c, observer] = [cluster.node("a"), cluster.node("c"), cluster.node("d")];
     let stream = "s";
@@ -74,14 +74,14 @@ test("an observer that has missed a recovery drops its longer copy", options, as
     await agreed([c, observer], stream);
     observer.process.pause();
     await c.end("SIGKILL");
-    await until(async () => (await runCli(a.url, ["cluster", "recover", "c", "--accept-loss"])).code === 0);
+    const recover = (...named: string[]) => runCli(a.url, ["cluster", "recover", ...named, "--accept-loss"]);
+    await until(async () => (await recover("c")).stderr.includes("first start or name d"));
+    await until(async () => (await recover("c", "d")).code === 0);
     await append(a, stream);
 
     observer.process.resume();
-    await until(async () => (await endAt(observer, stream)) === "1");
-    await observer.process.untilPrinted("was recovered without this node");
-    await append(a, stream);
-    await until(async () => (await endAt(observer, stream)) === "2");
+    await until(() => !observer.isUp && observer.output.includes("was declared lost"));
+    assert.equal(await endAt(a, stream), "1");
   });
 });
 

@@ -162,6 +162,7 @@ class ViewedNode {
       at,
       route,
       copiesOf: async () => undefined,
+      raiseEpochs: async () => {},
       askPushKeys: async () => [],
       askWhetherReads: async (other) =>
         catalogue.states.get(other) === "alive" ? !catalogue.older.has(other) : undefined,
@@ -279,7 +280,7 @@ describe("a cluster of three", () => {
       removeVoter: (voter, force) => cluster.removeVoter(voter, force, forwarded),
       transferLeadership: (request) => cluster.transferLeadership(request, forwarded),
       resumeRepaired: () => assert.fail("no copy was repaired"),
-      recoverStreams: (lost, acceptLoss) => cluster.recoverStreams(lost, acceptLoss, forwarded),
+      recoverStreams: (request) => cluster.recoverStreams(request, forwarded),
     };
   };
   const get = (id: string) => present(nodes.get(id), `node ${id} is there`);
@@ -732,7 +733,9 @@ describe("a cluster of three", () => {
     await until(async () => (await viewAt(other)).leader === undefined);
     assert.equal((await rejectionOf(get(other).cluster.removeVoter("a", true, requester))).reason, "not_ready");
     for (const id of founders) if (id !== other) catalogue.become(id, "dead");
-    const { message, todo } = await rejectionOf(get(other).cluster.recoverStreams(["a"], false, requester));
+    const { message, todo } = await rejectionOf(
+      get(other).cluster.recoverStreams({ lostNodes: ["a"], accepted: undefined }, requester),
+    );
     assert.match(message, /only 1 of its 3 voters is up$/);
     assert.match(todo, /^Run tailrace cluster status/);
   });

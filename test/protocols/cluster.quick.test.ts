@@ -10,7 +10,6 @@ import type {
   ClusterView,
   LeadershipMoved,
   LeadershipRequest,
-  RecoveredStream,
   ServerStatus,
 } from "../../src/routing/cluster-view.ts";
 import { Features } from "../../src/routing/first-use.ts";
@@ -116,11 +115,8 @@ class FakeCluster implements ClusterView {
     return ["a"];
   }
 
-  async recoverStreams(lostNodes: readonly string[], acceptLoss: boolean): Promise<readonly RecoveredStream[]> {
-    this.asked.push(["recover", lostNodes, acceptLoss]);
-    const lost = { name: "orders", node: "a", endOffset: 1234, lost: ["b", "c"], missing: [], isRecovered: acceptLoss };
-    if (lostNodes.includes("c")) return [lost];
-    return [lost, { ...lost, name: "payments", node: undefined, endOffset: 0, missing: ["d"], isRecovered: false }];
+  async recoverStreams(): Promise<never> {
+    throw new Error("no test recovers streams");
   }
 
   async transferLeadership(request: LeadershipRequest): Promise<LeadershipMoved> {

@@ -13,12 +13,10 @@ import type { ClientOptions } from "../common/declare.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { Failover } from "../common/failover.ts";
 import { isOlderNode, sentences } from "../common/failure.ts";
-import { notice } from "../common/notice.ts";
 import { jsonLine, printResult, printResults, standardOutput } from "../common/output.ts";
 import { exitOnSignals } from "../common/stop-signal.ts";
 import { steadyOverview } from "./ask-nodes.ts";
 import { membersText, serverJson, statusJson, statusText } from "./printer.ts";
-import { pauseNotice, recoveryJson, recoveryText } from "./recovery.ts";
 import { watchCluster } from "./watch.ts";
 
 /** The exit code is `failed` if there is a problem, or with `strict` a warning. */
@@ -60,18 +58,6 @@ export async function finalizeUpgrade(options: ClientOptions): Promise<void> {
     throw new CommandError("Cannot finalize the upgrade: this node runs an older version. Upgrade all nodes first.");
   });
   await printResult(options, { isFinalized: true }, "the cluster is finalized, which rules out a downgrade");
-}
-
-/** With `--accept-loss`, the exit code is `failed` if a stream doesn't accept appends yet. */
-export async function recoverStreams(
-  lostNodeIds: string[],
-  options: ClientOptions & { acceptLoss?: boolean },
-): Promise<number> {
-  const { server, acceptLoss = false } = options;
-  const { streams } = await withCluster(server, ({ cluster }) => cluster.recoverStreams({ lostNodeIds, acceptLoss }));
-  await printResults(options, streams.map(recoveryJson), recoveryText(streams, lostNodeIds, acceptLoss));
-  if (options.json && streams.some(({ recovered }) => recovered)) notice(pauseNotice);
-  return !acceptLoss || streams.every(({ recovered }) => recovered) ? exitCodes.ok : exitCodes.failed;
 }
 
 /** Without a stream or `from`, spreads the leaders evenly over the nodes. Exits with `failed` if a transfer failed. */

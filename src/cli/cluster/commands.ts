@@ -2,6 +2,7 @@ import { type Command, Option } from "commander";
 import { clientCommand, subcommand } from "../common/declare.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import type { Ended } from "../common/options.ts";
+import { planOption, savePlanOption } from "../common/options.ts";
 
 const load = () => import("./cluster.ts");
 
@@ -130,21 +131,22 @@ majority of the voters is lost, because then no change can be committed.
       Recovers streams that have permanently lost a majority of their copies. Each stream continues from its most
       complete remaining copy. Records that were only on the lost disks are lost.
 
-      Name all nodes whose disks are lost. Don't name a node that only has corrupt or repaired copies: leave it running.
-      Without --accept-loss, the command changes nothing: it lists the streams, and the records that may be lost.`,
+      Start every node that has its data, and name the others: a recovery excludes their disks for good. Don't name a node
+      that only has corrupt or repaired copies. Without --plan or --accept-loss, the command changes nothing: it lists
+      the streams, the records that may be lost, and the next step.`,
     notes: `
 The cluster must have a leader, so a majority of its voters must be up. Otherwise, see "tailrace repair --alone".
-The command is rejected while one of the named nodes is running with its data. It is safe to run it again.
-With --accept-loss, the exit code is 1 if a stream doesn't accept appends yet.
+It is safe to run the command again. The exit code is 1 if a stream is not recovered yet.
 
-Named nodes that are down stop being voters. To use such a node again, start it with an empty data folder, then run
-"tailrace cluster add". A node that is running on a new disk keeps its vote and its copies: only its earlier
-disks are given up.
+Named nodes that are down stop being voters, and may join again with empty data folders. A node that is running on
+a new disk keeps its vote and its copies: only its earlier disks are given up.
 `,
-    examples: ["tailrace cluster recover n4 n5", "tailrace cluster recover n4 n5 --accept-loss"],
+    examples: ["tailrace cluster recover n4 n5 --save-plan plan.json", "tailrace cluster recover --plan plan.json"],
   })
     .argument("[nodes...]", "ids of the nodes whose disks are permanently lost")
-    .option("--accept-loss", "recover the streams; the lost disks can't be used in this cluster again")
+    .addOption(savePlanOption())
+    .addOption(planOption("recover the streams"))
+    .option("--accept-loss", "recover the streams now, whatever they lose")
     .option("--json", "print one JSON object for each stream")
-    .action(async (nodes, options) => ended(await (await load()).recoverStreams(nodes, options)));
+    .action(async (nodes, options) => ended(await (await import("./recovery.ts")).recoverStreams(nodes, options)));
 }

@@ -1,110 +1,111 @@
 /**
- * Formats the output of `tailrace cluster recover`: the streams that lost a majority of their copies, and the records
- * at risk.
+ * `tailrace cluster recover`.
  * @module
  */
-import { resumeHint } from "../../model/branch.ts";
-import type { RecoveredStream } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
+
+import type { NodeClient } from "../../client/index.ts";
+import {
+  outcomeAdvice,
+  pauseNotice,
+  planOf,
+  previewAdvice,
+  requestFor,
+  unnamedIn,
+} from "../../cluster/diagnosis/recovery.ts";
+import { lossWords } from "../../model/loss-plan.ts";
+import type { RecoveredStream, RecoverStreamsResponse } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { toPosition } from "../../wire/position.ts";
+import { withCluster } from "../common/cluster-connection.ts";
+import type { ClientOptions } from "../common/declare.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
+import { notice } from "../common/notice.ts";
+import { printResults } from "../common/output.ts";
+import { type PlanOptions, printPreview, readPlan, savePlan } from "../common/plan-file.ts";
 import { columns } from "../common/table.ts";
 
-const revertedSettings =
-  "Changes of settings in the lost part revert too. So retention and expiry of these streams would be paused until you resume them.";
+interface RecoverOptions extends ClientOptions, PlanOptions {
+  readonly acceptLoss?: boolean;
+}
 
-export const pauseNotice = `Retention and expiry of the recovered streams are paused. ${resumeHint}.`;
+const olderNode = "a node runs an older version, which has no plans. Upgrade all running nodes first.";
 
-/** @param isDone Whether the loss was accepted. False for a dry run. */
-export function recoveryText(
-  streams: readonly RecoveredStream[],
-  lostNodes: readonly string[],
-  isDone: boolean,
-): string {
-  const nodes = lostNodes.join(", ");
-  if (streams.length === 0 && nodes === "") {
-    return "No stream has lost a majority of its copies to corruption, as far as the running nodes know.\nIf nodes are down, start them, or name those whose disks are permanently lost. If all copies are corrupt at the same record, repair them first.";
+/** Resolves with the exit code, which is `failed` if no plan could be saved, or a stream is not recovered. */
+export function recoverStreams(lostNodeIds: string[], options: RecoverOptions): Promise<number> {
+  if (options.plan !== undefined && lostNodeIds.length > 0)
+    throw new CommandError("With --plan, name no nodes: the plan has their names.", exitCodes.usage);
+  const plan = options.plan === undefined ? undefined : readPlan(options.plan, "cluster recover");
+  return withCluster(options.server, async ({ cluster }) => {
+    if (plan === undefined) return await (options.acceptLoss ? acceptLoss : preview)(cluster, lostNodeIds, options);
+    const outcome = await cluster.recoverStreams(requestFor(plan));
+    if (outcome.clusterId === "") throw new CommandError(`Cannot carry out the plan: ${olderNode}`);
+    return await printOutcome(outcome, plan.lostNodes, options);
+  });
+}
+
+async function preview(
+  cluster: NodeClient["cluster"],
+  lostNodeIds: string[],
+  options: RecoverOptions,
+): Promise<number> {
+  const found = await cluster.recoverStreams({ lostNodeIds });
+  const plan = planOf(found, lostNodeIds);
+  const file = plan && options.savePlan !== undefined ? await savePlan(options.savePlan, plan) : undefined;
+  await printPreview(options, found.streams.map(jsonOf), textOf(found, false, previewAdvice(found, lostNodeIds, file)));
+  if (plan !== undefined || options.savePlan === undefined) return exitCodes.ok;
+  const why = found.clusterId === "" ? olderNode : `first start or name ${unnamedIn(found, lostNodeIds).join(", ")}.`;
+  throw new CommandError(`No plan was saved: ${why}`);
+}
+
+/** Prints the plan first, because the answer to the recovery may be lost. */
+async function acceptLoss(
+  cluster: NodeClient["cluster"],
+  lostNodeIds: string[],
+  options: RecoverOptions,
+): Promise<number> {
+  const found = await cluster.recoverStreams({ lostNodeIds });
+  const plan = planOf(found, lostNodeIds);
+  if (plan === undefined && found.clusterId !== "") {
+    await printResults(options, found.streams.map(jsonOf), textOf(found, false, previewAdvice(found, lostNodeIds)));
+    throw new CommandError(`Cannot recover streams: first start or name ${unnamedIn(found, lostNodeIds).join(", ")}.`);
   }
-  if (streams.length === 0) {
-    const outcome = isDone
-      ? "The loss is recorded: lost disks can't rejoin, lost nodes that are down are no longer voters, and deletions no longer wait for them."
-      : "Nothing was changed. With --accept-loss, lost disks can't rejoin, lost nodes that are down stop being voters, and deletions stop waiting for them.";
-    return `The loss of ${nodes} has not cost any stream a majority of its copies, apart from any that an earlier run has recovered.\n${outcome}`;
-  }
+  for (const loss of plan?.losses ?? []) notice(`giving up ${lossWords(loss)} of ${JSON.stringify(loss.stream)}`);
+  const outcome = await cluster.recoverStreams(plan ? requestFor(plan) : { lostNodeIds, acceptLoss: true });
+  return await printOutcome(outcome, lostNodeIds, options);
+}
+
+async function printOutcome(
+  outcome: RecoverStreamsResponse,
+  named: readonly string[],
+  options: RecoverOptions,
+): Promise<number> {
+  const { streams } = outcome;
+  await printResults(options, streams.map(jsonOf), textOf(outcome, true, outcomeAdvice(outcome, named)));
+  if (options.json && streams.some(({ recovered }) => recovered)) notice(pauseNotice);
+  return streams.every(({ recovered }) => recovered) ? exitCodes.ok : exitCodes.failed;
+}
+
+function textOf({ streams }: RecoverStreamsResponse, isDone: boolean, advice: readonly string[]): string {
   const rows = streams.map((stream) => [
     stream.stream,
-    stream.nodeId === "" ? "none" : stream.nodeId,
-    lossOf(stream),
-    stream.lostNodeIds.join(", "),
+    stream.nodeId || "none",
+    stream.corrupt ? "unknown" : lossWords({ from: toPosition(stream.endOffset, "end_offset") }),
+    stream.lostNodeIds.join(", ") || "-",
     stateOf(stream, isDone),
   ]);
-  const table = columns([["STREAM", "COPY LEFT", "MAY BE LOST", "LOST COPIES", "STATE"], ...rows]);
-  return `${table}\n\n${adviceOn(streams, lostNodes, isDone)}`;
-}
-
-export function recoveryJson(recovery: RecoveredStream): object {
-  const { stream, nodeId, endOffset, lostNodeIds, missingNodeIds, recovered, corrupt } = recovery;
-  const copy = nodeId === "" ? null : { node: nodeId, endOffset: toPosition(endOffset, "end_offset") };
-  return { stream, copy, lost: lostNodeIds, missing: missingNodeIds, recovered, ...(corrupt && { corrupt }) };
-}
-
-function lossOf({ nodeId, corrupt, endOffset }: RecoveredStream): string {
-  if (corrupt) return "unknown";
-  return nodeId === "" ? "all records" : `records from offset ${endOffset} on`;
+  const table =
+    rows.length === 0 ? [] : [columns([["STREAM", "COPY LEFT", "MAY BE LOST", "LOST COPIES", "STATE"], ...rows]), ""];
+  return [...table, ...advice].join("\n");
 }
 
 function stateOf({ recovered, missingNodeIds, corrupt, nodeId }: RecoveredStream, isDone: boolean): string {
-  if (recovered) return "accepts appends";
+  if (recovered) return "recovered";
   if (missingNodeIds.length > 0) return `waiting for ${missingNodeIds.join(", ")}`;
   if (corrupt) return `waiting for a repair on ${nodeId}`;
   return isDone ? "not done yet" : "accepts no appends";
 }
 
-function adviceOn(streams: readonly RecoveredStream[], lostNodes: readonly string[], isDone: boolean): string {
-  const lines: string[] = [];
-  const isAnyEmpty = streams.some(({ nodeId, missingNodeIds }) => nodeId === "" && missingNodeIds.length === 0);
-  if (isAnyEmpty) lines.push(`A stream without a copy ${isDone ? "was" : "would be"} recreated with no records.`);
-  const isAnyCorrupt = streams.some(({ lostNodeIds }) => lostNodeIds.some((node) => !lostNodes.includes(node)));
-  if ((isAnyEmpty || isAnyCorrupt) && !isDone) {
-    lines.push(
-      'Corrupt copies don\'t count, and would be deleted. If one may have more than the copy that is left, first stop its node, run "tailrace repair", and start it again.',
-    );
-  }
-  if (streams.some(({ corrupt }) => corrupt)) {
-    lines.push('A copy that is left is corrupt. Stop its node, run "tailrace repair", start it, and run this again.');
-  }
-  if (!isDone && streams.some(({ nodeId }) => nodeId !== "")) lines.push(revertedSettings);
-  if (streams.some(({ stream }) => stream === "_consumers")) {
-    lines.push(
-      "_consumers holds the cursors, groups and subscriptions. List them after the recovery, and create the lost ones again.",
-    );
-  }
-  const missing = [...new Set(streams.flatMap(({ missingNodeIds }) => missingNodeIds))].sort().join(", ");
-  if (missing !== "") {
-    lines.push(
-      `Start ${missing}, which may have the records. If those disks are lost too, add those nodes to this command.`,
-      "If such a node is running, the records may be on an earlier disk of it. If no such disk exists, add the node and leave it running: it keeps the copies that it has now.",
-    );
-  }
-  if (!isDone && lostNodes.length === 0) {
-    lines.push("Nothing was changed. To continue with the copies that are left, run this again with --accept-loss.");
-  } else if (!isDone) {
-    lines.push(
-      `Nothing was changed. If the disks of ${lostNodes.join(", ")} are permanently lost, run this again with --accept-loss.`,
-      `If a disk still exists, start its node on that disk instead, and ${isAnyCorrupt ? "run this again without its name" : "nothing is lost"}.`,
-    );
-  } else if (
-    streams.some(({ recovered, missingNodeIds, corrupt }) => !recovered && !corrupt && missingNodeIds.length === 0)
-  ) {
-    lines.push("Not all streams accept appends yet. Run the command again in a few seconds.");
-  } else if (streams.every(({ recovered }) => recovered)) {
-    lines.push(
-      "Streams with several replicas are now being copied to other nodes. See tailrace cluster status for the progress.",
-    );
-  }
-  if (streams.some(({ recovered }) => recovered)) {
-    lines.push(
-      "Lost offsets are reused. Cursors, groups and subscriptions have moved back to match: do the same for readers that keep their own offset.",
-      pauseNotice,
-    );
-  }
-  return lines.join("\n");
+function jsonOf(recovery: RecoveredStream): object {
+  const { stream, nodeId, endOffset, lostNodeIds, missingNodeIds, recovered, corrupt } = recovery;
+  const copy = nodeId === "" ? null : { node: nodeId, endOffset: toPosition(endOffset, "end_offset") };
+  return { stream, copy, lost: lostNodeIds, missing: missingNodeIds, recovered, ...(corrupt && { corrupt }) };
 }

@@ -154,3 +154,18 @@ function parseLifetime(text: string): number {
 export function orNone(parse: (text: string) => number): (text: string) => number {
   return (text) => (text === "none" || text === "0" ? 0 : parse(text));
 }
+
+export function savePlanOption() {
+  return new Option(
+    "--save-plan <file>",
+    "change nothing, and write what would be lost to this file (- for standard output)",
+  ).conflicts(["plan", "acceptLoss"]);
+}
+
+/** @param action What the command does, such as "repair the folder". */
+export function planOption(action: string) {
+  return new Option(
+    "--plan <file>",
+    `${action}, unless more would be lost than this file lists (- for standard input)`,
+  ).conflicts("acceptLoss");
+}

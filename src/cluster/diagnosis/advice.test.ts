@@ -3,10 +3,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create } from "@bufbuild/protobuf";
 import fc from "../../../test/support/properties.ts";
+import { streamEntry } from "../../../test/support/stream-entry.ts";
 import type { StreamCopy } from "../../peer/copies.ts";
 import { diskOf, nodeOf } from "../../raft/types.ts";
 import { GetServersResponseSchema, ServerRole, ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
-import { isLostReplica, lostMajorities } from "../lost-copies.ts";
+import { findLosses } from "../lost-copies.ts";
 import { findingsOf } from "./findings.ts";
 import { assemble } from "./overview.ts";
 
@@ -32,7 +33,7 @@ const step = fc.record({
 const worlds = fc
   .tuple(fc.array(step, { minLength: 1, maxLength: 4 }), fc.subarray(nodes, { maxLength: 2 }))
   .map(([steps, down]): World => {
-    const disks = new Map(nodes.map((node) => [node, `${node}/first`]));
+    const disks = new Map(nodes.map((node) => [node, `${node}/ff`]));
     const copies = new Map<string, StreamCopy>();
     const replicaOn = (node: string) => `${disks.get(node)}/0`;
     const store = (node: string, voters: readonly string[], term: number) =>
@@ -52,7 +53,7 @@ const worlds = fc
       for (const node of placement) store(node, placement.map(replicaOn), at + 1);
       holders.push(...placement.map(replicaOn));
       for (const node of wiped) {
-        disks.set(node, `${node}/${at}`);
+        disks.set(node, `${node}/0${at}`);
         if (placement.includes(node)) store(node, firstVoters, 0);
         else copies.delete(node);
       }
@@ -109,20 +110,21 @@ function advisedNodes({ placement, disks, copies, down }: World): string[] {
 }
 
 /** Returns whether a copy is chosen. Fails if it is the wrong one. */
-function recoversSafely({ placement, disks, copies, holders, down }: World, lostNodes: readonly string[]): boolean {
+function recoversSafely({ placement, disks, copies, holders, down }: World, named: readonly string[]): boolean {
   const on = (node: string) => copies.filter(({ replica }) => nodeOf(replica) === node);
   const running = [...disks].filter(([node]) => !down.includes(node));
   const answers = new Map(running.map(([node, disk]) => [node, { disk, copies: on(node) }]));
-  const unsure = down.filter((node) => !lostNodes.includes(node));
-  const creation = { name: "s", startOffset: 0, checkpoint: new Uint8Array(0) };
-  const streams = [{ id: 1, createdMicros: 0, creation, nodes: placement, isDeleting: false }];
-  const kept = [...answers.keys(), ...unsure.filter((node) => placement.includes(node))].flatMap(on);
-  assert.ok(!kept.some(({ replica }) => isLostReplica({ lostNodes, answers }, replica)));
-  const history = { voters: holders, holders: () => holders, covers: () => true };
-  const [loss] = lostMajorities({ streams, lostNodes, answers, unsure, history, everVoted: nodes, lostDisks: [] });
-  if (loss?.best === undefined || loss.isPending) return false;
+  const [loss] = findLosses({
+    streams: [streamEntry(1, "s", holders.slice(0, 1), placement)],
+    answers,
+    unnamed: down.filter((node) => !named.includes(node)),
+    history: { voters: holders, holders: () => holders },
+    isGivenUp: (replica) => named.includes(nodeOf(replica)),
+  }).lost;
+  if (loss?.best === undefined || loss.missing.length > 0) return false;
+  const kept = nodes.filter((node) => answers.has(node) || !named.includes(node)).flatMap(on);
   assert.equal(loss.best.endOffset, Math.max(...kept.map(({ endOffset }) => endOffset)));
-  const unnamed = holders.map(nodeOf).filter((node) => !lostNodes.includes(node));
+  const unnamed = holders.map(nodeOf).filter((node) => !named.includes(node));
   if (loss.best.endOffset === 0) assert.deepEqual(unnamed, [], "the records may be on their earlier disks");
   return true;
 }

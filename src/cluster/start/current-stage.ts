@@ -6,8 +6,10 @@
 
 import type { DataFolder } from "../../log/state/types.ts";
 import type { Membership } from "../../membership/membership.ts";
+import type { CopiesPage, NodeCopies } from "../../peer/copies.ts";
+import type { EpochsChange } from "../../peer/epochs.ts";
 import type { Proposals } from "../../peer/leader-rpcs.ts";
-import type { PeerSessions } from "../../peer/peer-service.ts";
+import type { PeerNetwork } from "../../peer/peer-network.ts";
 import type { Reconciler } from "../../placement/reconciler.ts";
 import type { DormantSweep } from "../../placement/sweep.ts";
 import type { NodeId } from "../../raft/types.ts";
@@ -18,6 +20,7 @@ import type { ClusterStreams } from "../../routing/cluster-streams.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import type { TransientFeature, UseFeature } from "../../wire/features.ts";
+import { localCopies } from "../local-copies.ts";
 import type { ClusterMetrics } from "../metrics.ts";
 
 /** The data folder is open. */
@@ -34,7 +37,7 @@ interface Replicating extends Joining {
   readonly clusterId: string;
   readonly driver: RaftDriver;
   readonly logs: Pick<Replicas, "isCatalogueCurrent">;
-  readonly sessions: PeerSessions;
+  readonly network: Pick<PeerNetwork, "sessions" | "endSessions">;
 }
 
 interface Routing extends Replicating {
@@ -99,7 +102,30 @@ export class CurrentStage {
     if (!this.routing?.streams.catalogue.uses(feature)) throw new NotLeaderError(metaGroup, null);
   };
 
-  /** Whether an operator has declared a disk lost. `disk` has the form `NODE/DISK`. */
+  /** Undefined until the node replicates. */
+  copies(nodes: readonly NodeId[], page: Partial<CopiesPage>): NodeCopies | undefined {
+    const { replicating, routing, serving } = this;
+    return (
+      replicating && {
+        ...localCopies(replicating.driver, routing?.streams.catalogue, nodes, page),
+        epochs: replicating.membership.epochs,
+        catalogueEnd: serving?.streams.catalogue.end ?? 0,
+      }
+    );
+  }
+
+  /** Undefined unless the node replicates on that disk. */
+  raiseEpochs({ disk, epochs, nodes }: EpochsChange): Promise<void> | undefined {
+    const { replicating } = this;
+    if (replicating === undefined || disk !== `${replicating.node}/${replicating.driver.options.disk}`)
+      return undefined;
+    return replicating.membership.raiseEpochs(epochs).then(() => {
+      // A session is checked only when it opens.
+      if (epochs.required > 0) replicating.network.endSessions(nodes);
+    });
+  }
+
+  /** Whether the catalogue lists a disk as lost. `disk` has the form `NODE/DISK`. */
   isLost(disk: string): boolean {
     return this.routing?.streams.catalogue.facts.chosen.lostDisks.includes(disk) ?? false;
   }

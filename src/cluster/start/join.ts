@@ -225,6 +225,7 @@ async function startMembership(
     requiredLevels: () => supportedLevels.filter((level) => current.routing?.streams.catalogue.uses(level)),
     throttledLog,
     clock: options.host.clock,
+    isEmpty: folder.log(metaGroup) === undefined,
     isLost: (node, disk) => current.isLost(`${node}/${disk}`),
     hasFolder: () => isAtPath(folder, options),
     mustEnd(why) {

@@ -12,7 +12,6 @@ import { checkPeerServer, type ExpectedServer } from "../../peer/peer-certificat
 import { createPeerPort, type PeerPort, type PeerPortOptions } from "../../peer/peer-port.ts";
 import { Transports } from "../../peer/transports.ts";
 import { reportEnds } from "../../replica/log-ends.ts";
-import { localCopies } from "../local-copies.ts";
 import { CurrentStage } from "./current-stage.ts";
 import type { ClusterNodeOptions } from "./options.ts";
 
@@ -88,7 +87,7 @@ function servicesOf(
   { host: { clock }, health, loopDelay, turns }: ClusterNodeOptions,
 ): Pick<
   PeerPortOptions,
-  "health" | "members" | "sessions" | "copies" | "systemStreams" | "proposals" | "ends" | "logEnds"
+  "health" | "members" | "sessions" | "copies" | "raiseEpochs" | "systemStreams" | "proposals" | "ends" | "logEnds"
 > {
   return {
     health: () =>
@@ -101,12 +100,11 @@ function servicesOf(
         placedEnd: current.serving?.reconciler.placedEnd,
       },
     members: () => current.joining?.membership,
-    sessions: () => current.replicating?.sessions,
-    copies(clusterId, nodes, page) {
-      const { replicating, routing } = current;
-      if (replicating?.clusterId !== clusterId) return undefined;
-      return localCopies(replicating.driver, routing?.streams.catalogue, nodes, page);
-    },
+    sessions: () => current.replicating?.network.sessions,
+    copies: (clusterId, nodes, page) =>
+      current.replicating?.clusterId === clusterId ? current.copies(nodes, page) : undefined,
+    raiseEpochs: (clusterId, change) =>
+      current.replicating?.clusterId === clusterId ? current.raiseEpochs(change) : undefined,
     systemStreams: (clusterId) => (current.routing?.clusterId === clusterId ? current.routing.streams : undefined),
     ends: (clusterId) => (current.routing?.clusterId === clusterId ? current.routing : undefined),
     logEnds(clusterId, request) {

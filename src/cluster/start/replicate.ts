@@ -3,13 +3,13 @@
  * @module
  */
 
+import { Code, ConnectError } from "@connectrpc/connect";
 import { errorMessageOf } from "../../base/thrown.ts";
 import { systemHash } from "../../host/hash.ts";
 import { isShortLived } from "../../model/lifetime.ts";
 import { askCopies } from "../../peer/copies.ts";
 import { askActiveClients, askClock, askLoopDelay } from "../../peer/health.ts";
 import { PeerNetwork } from "../../peer/peer-network.ts";
-import type { PeerSessions } from "../../peer/peer-service.ts";
 import { loadsOf } from "../../placement/place.ts";
 import { Placer } from "../../placement/placer.ts";
 import { diskOf, lanSettings, nodeOf } from "../../raft/types.ts";
@@ -30,7 +30,7 @@ import type { Joined } from "./join.ts";
 
 export interface Replicating extends Joined {
   readonly driver: RaftDriver;
-  readonly sessions: PeerSessions;
+  readonly network: PeerNetwork;
   readonly logs: ClusterReplicas;
   readonly watch: ReplicationWatch;
   readonly streamGuard: StreamGuard | undefined;
@@ -62,12 +62,14 @@ export async function startReplication(joined: Joined): Promise<Replicating> {
       addressOf: (peer) => membership.addressOf(peer),
       connect: (url, peer) => connect(url, { node: peer }),
       traces,
+      epochs: () => membership.epochs,
       isLost: (replica) => current.isLost(diskOf(replica)),
       admits: (peer, calls): boolean => catalogueGuard?.admits(peer, calls) ?? true,
       endLog: (group) => logs.replica(group)?.end() ?? Promise.reject(new NotLeaderError(group, null)),
       onProtocolError: (peer, error) => {
         const sender = peer === "" ? "another node" : `node ${JSON.stringify(peer)}`;
         throttledLog.report(sender, `Invalid message from ${sender}: ${errorMessageOf(error)}`);
+        if (error instanceof ConnectError && error.code === Code.FailedPrecondition) membership.probe(peer);
       },
     },
     () => driver,
@@ -125,7 +127,7 @@ export async function startReplication(joined: Joined): Promise<Replicating> {
         .map(({ id, state, role }) => ({ id, mayBeUp: state !== "dead", isVoter: role === "voter" })),
     apiUrl: () => membership.members().find(({ isSelf }) => isSelf)?.apiUrl,
   });
-  const replicating = { ...joined, probes, driver, sessions: network.sessions, logs, watch, streamGuard, isFull };
+  const replicating = { ...joined, probes, driver, network, logs, watch, streamGuard, isFull };
   current.reach(replicating);
   if (catalogueGuard) {
     options.progress("checking that this node is still the only voter of its cluster");

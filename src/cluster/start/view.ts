@@ -4,6 +4,7 @@
  */
 
 import { askCopies, askDisk } from "../../peer/copies.ts";
+import { askToRaiseEpochs } from "../../peer/epochs.ts";
 import { askPushKeys, askWhetherReads } from "../../peer/health.ts";
 import type { NodeId } from "../../raft/types.ts";
 import { clusterAt } from "../../routing/cluster-changes.ts";
@@ -11,7 +12,6 @@ import type { ClusterView } from "../../routing/cluster-view.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import { Abdication } from "../abdication.ts";
 import type { RewindConsumers } from "../admin-context.ts";
-import { localCopies } from "../local-copies.ts";
 import { LocalView, withDeparted } from "../local-view.ts";
 import { registerClusterMetrics } from "../metrics.ts";
 import { metricsSource } from "../metrics-source.ts";
@@ -94,8 +94,15 @@ function openView(routing: Routing, rewindConsumers: RewindConsumers): LocalView
     askPushKeys: (node) => others.ask(node, (transport) => askPushKeys(transport, node)),
     copiesOf: async (node, voters) =>
       node === routing.node
-        ? localCopies(driver, streams.catalogue, voters)
-        : await others.ask(node, (transport) => askCopies(transport, clusterId, node, voters)),
+        ? current.copies(voters, { withAll: true })
+        : await others.ask(node, (transport) => askCopies(transport, clusterId, node, voters, { withAll: true })),
+    async raiseEpochs(node, change) {
+      if (node === routing.node) return await current.raiseEpochs(change);
+      const isDone = await others.ask(node, (transport) =>
+        askToRaiseEpochs(transport, clusterId, change).then(() => true),
+      );
+      if (!isDone) throw new Error("its address is unknown");
+    },
     votersWanted: cluster.votersWanted,
     watch,
     sweep,

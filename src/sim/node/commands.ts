@@ -12,13 +12,20 @@ import { findArchive, strandedWarnings } from "../../backup/stranded.ts";
 import { isRefused } from "../../base/http2-errors.ts";
 import { type NodeClient, toRequestError } from "../../client/index.ts";
 import { assemble, namesMax, type Overview, type StatusResponse } from "../../cluster/diagnosis/overview.ts";
+import { requestFor } from "../../cluster/diagnosis/recovery.ts";
 import { isExchangeOpen } from "../../log/recovery/new-journal.ts";
 import { DiskError, NoSpaceError } from "../../model/disk-errors.ts";
+import type { LossPlan } from "../../model/loss-plan.ts";
 import type { NodeHost } from "../../node/host.ts";
 import { changingFolder } from "../../offline/check/open-folder.ts";
 import { repairOn } from "../../offline/repair.ts";
+import { lossPlanOf } from "../../offline/repair-losses.ts";
 import { isNeeded, type RepairPlan, type RepairRequest, shortenedOnlyCopies } from "../../offline/repair-plan.ts";
-import { type RecoveredStream, ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
+import {
+  type RecoveredStream,
+  type RecoverStreamsResponse,
+  ServerState,
+} from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import type { SimRandom } from "../random.ts";
 import { readOnlyDisk } from "../read-only-disk.ts";
 import type { Scene } from "./app.ts";
@@ -84,49 +91,51 @@ export class Commands {
   }
 
   /** `tailrace cluster recover`, which changes nothing. */
-  async preview(lostNodeIds: string[]): Promise<readonly RecoveredStream[] | undefined> {
+  async preview(lostNodeIds: string[]): Promise<RecoverStreamsResponse | undefined> {
     const line = ["cluster recover", ...lostNodeIds].join(" ");
     const response = await this.call(line, ({ cluster }, options) => cluster.recoverStreams({ lostNodeIds }, options));
     this.#print(response?.streams);
-    return response?.streams;
+    return response;
   }
 
-  /** The same with `--accept-loss`. Fails the run if a reachable copy has records that the chosen one lacks. */
-  async recover(lostNodeIds: string[], previewed: readonly RecoveredStream[]): Promise<void> {
+  /**
+   * The same with `--plan`. Only the plan's losses are announced. Fails the run if a reachable copy has records that the
+   * chosen one lacks. Returns whether the command has answered.
+   */
+  async recover(plan: LossPlan): Promise<boolean> {
     const { cluster, ledger, world } = this.#scene;
     const { begun, ended } = cluster.faults;
     const running = cluster.running.filter(({ server }) => server !== undefined);
     const better = (await Promise.all(running.map((machine) => this.#promisedOn(machine)))).flat();
-    const announce = (streams: readonly RecoveredStream[]) => {
-      for (const { stream, endOffset, corrupt, missingNodeIds } of streams) {
-        if (!corrupt && missingNodeIds.length === 0) ledger.announce(stream, Number(endOffset));
-      }
+    const run = async (limit?: { timeoutMs: number }) => {
+      for (const { stream, from } of plan.losses) ledger.announce(stream, from);
+      const line = `cluster recover --plan (${plan.lostNodes.join(" ")})`;
+      return await this.call(line, (client, options) =>
+        client.cluster.recoverStreams(requestFor(plan), limit ?? options),
+      );
     };
-    announce(previewed);
-    const request = { lostNodeIds, acceptLoss: true };
-    const line = ["cluster recover", ...lostNodeIds, "--accept-loss"].join(" ");
-    const response = await this.call(line, (client, options) => client.cluster.recoverStreams(request, options));
+    const killed = this.#random.chance(0.2)
+      ? await run({ timeoutMs: Math.ceil(this.#random.skewed(5, 500)) })
+      : undefined;
+    const response = killed ?? (await run());
     const { streams = [] } = response ?? {};
     this.#print(streams);
-    for (const { stream } of response ? [] : previewed) {
-      const tracked = ledger.streams.get(stream);
-      if (tracked) tracked.hasUnansweredRecovery = true;
-    }
-    announce(previewed);
-    announce(streams);
+    // The old majority of a stream may have acknowledged further records until it was excluded.
+    for (const { stream, from } of plan.losses) ledger.announce(stream, from);
     if (streams.some(({ recovered }) => recovered)) world.count("a stream was recovered");
-    if (ended !== begun || cluster.faults.begun !== begun) return;
+    if (ended !== begun || cluster.faults.begun !== begun) return response !== undefined;
     for (const { stream, endOffset, recovered } of streams) {
       const kept = better.find((one) => one.stream === stream && one.offset >= endOffset && one.isRunning());
       if (!recovered || kept === undefined) continue;
       throw new Error(`a recovery ignores a better copy\n  ${kept.machine} has offset ${kept.offset} of "${stream}"`);
     }
+    return response !== undefined;
   }
 
-  /** `tailrace repair --accept-loss` on a stopped node. Returns false if it has nothing to do, or rejects the folder. */
+  /** `tailrace repair` on a stopped node, with a plan or `--accept-loss`. Returns false if it has nothing to do, or rejects the folder. */
   async repair(machine: Machine, request: RepairRequest = {}): Promise<boolean> {
     const { cluster, world } = this.#scene;
-    const line = `$ repair --accept-loss${request.alone ? " --alone" : ""} on ${machine.name}`;
+    const line = `$ repair${request.alone ? " --alone" : ""} on ${machine.name}`;
     const plan = await repairPlanOf(machine, request);
     if (plan === undefined || !isNeeded(plan)) {
       world.tell(`${line}: ${plan ? "nothing to repair" : "only the other nodes can repair it"}`);
@@ -139,6 +148,7 @@ export class Commands {
       for (const one of lines) world.trace?.(`    ${one}`);
       this.isArchiveIdLost ||= lines.some((one) => one.includes(`remove the object ${ownerKey}`));
     };
+    const consent = this.#random.chance(0.8) ? { saved: lossPlanOf(plan) } : { acceptLoss: true };
     await this.#repeatIfKilled(machine, line, {
       prepare: async () => {
         if (await isExchangeOpen(readOnlyDisk(machine.disk), dataFolder)) return;
@@ -146,9 +156,7 @@ export class Commands {
         if (current) this.#announce(current, await copiesOn(machine));
       },
       run: (host) =>
-        changingFolder(host, dataFolder, (locked) =>
-          repairOn(locked, dataFolder, { ...request, acceptLoss: true }, print),
-        ),
+        changingFolder(host, dataFolder, (locked) => repairOn(locked, dataFolder, { ...request, ...consent }, print)),
     });
     world.count(request.alone ? "a folder continued alone" : "a folder was repaired");
     return true;

@@ -23,8 +23,6 @@ export interface FinalStream {
   readonly branches: readonly number[];
 }
 
-export const lossBeyondPreview = "a recovery loses more than its preview has shown";
-
 const never = Number.POSITIVE_INFINITY;
 
 /** The part of a value that identifies it. The rest is padding. */
@@ -83,8 +81,6 @@ export class StreamLedger {
   mayExpire: (entry: Entry) => boolean = () => false;
   /** Whether the final check may append to the stream. */
   takesProbe = true;
-  /** A recovery that had listed the stream ended without an answer. */
-  hasUnansweredRecovery = false;
   /** Set by the final check. */
   final: FinalStream = { start: 0, values: [], branches: [] };
   readonly #ledger: Ledger;
@@ -145,9 +141,7 @@ export class StreamLedger {
       const found = values[offset - start];
       if (isDeleted || found === entry.value) continue;
       const instead = found ?? `nothing; the stream has offsets ${start} to ${start + values.length - 1}`;
-      const isUnseen = this.hasUnansweredRecovery && offset >= Math.min(...this.final.branches);
-      const what = isUnseen ? lossBeyondPreview : "an acknowledged record is lost without notice";
-      this.#fail(`${what}: ${entry.value} at offset ${offset}, now ${instead}`);
+      this.#fail(`an acknowledged record is lost without notice: ${entry.value} at offset ${offset}, now ${instead}`);
     }
     if (this.#ledger.catalogueLosses === 0) this.#checkBranches();
   }

@@ -8,6 +8,7 @@ import { createClient } from "@connectrpc/connect";
 import { ownerKey } from "../../archive/owner.ts";
 import { type Finding, findingsOf } from "../../cluster/diagnosis/findings.ts";
 import type { Overview } from "../../cluster/diagnosis/overview.ts";
+import { planOf, previewAdvice } from "../../cluster/diagnosis/recovery.ts";
 import { ArchiveService } from "../../wire/gen/tailrace/v1/archive_pb.ts";
 import type { RecoveredStream } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import type { SimRandom } from "../random.ts";
@@ -21,7 +22,7 @@ const cureMaxMs = 150_000;
 /** The manual says to check again before any step that may lose data. */
 const patienceMs = 6_000;
 /** These describe the cluster's size, which is the operator's choice. */
-const accepted = /^There are (two|\d+) voters/;
+const accepted = /^There are (two|\d+) voters|^The cluster has \d+ of \d+ voters after/;
 
 export class Operator {
   readonly commands: Commands;
@@ -35,6 +36,8 @@ export class Operator {
   readonly gone = new Set<Machine>();
   /** More damage, which happens while the next recovery runs. */
   duringRecovery: ((streams: readonly RecoveredStream[]) => Promise<void>) | undefined;
+  /** How many recoveries have answered. */
+  recoveries = 0;
   readonly #scene: Scene;
   readonly #app: App;
   readonly #random: SimRandom;
@@ -78,25 +81,22 @@ export class Operator {
     this.damaged.add(machine);
   }
 
-  /** "Too few replicas are intact", and "Some streams lost their majority". Returns whether it did anything. */
+  /** "Some streams lost their majority": takes each step that the last command has printed. Returns whether it found a loss to cure. */
   async recover(named: readonly string[]): Promise<boolean> {
     const { cluster } = this.#scene;
-    let names = [...named];
-    let streams = await this.commands.preview(names);
-    const missing = [...new Set(streams?.flatMap(({ missingNodeIds }) => missingNodeIds))];
-    if (missing.length > 0) {
-      if (!missing.every((id) => this.lost.has(id))) return false;
-      names = [...new Set([...names, ...missing])];
-      streams = await this.commands.preview(names);
-    }
-    if (streams === undefined || (streams.length === 0 && names.length === 0)) return false;
-    const corrupt = streams.find((stream) => stream.corrupt);
-    if (corrupt) await this.#repair(cluster.machineOf(corrupt.nodeId));
-    else {
-      this.#scene.provoke();
-      await Promise.all([this.commands.recover(names, streams), this.duringRecovery?.(streams)]);
-    }
-    return true;
+    const preview = await this.commands.preview([...named]);
+    if (preview === undefined) return false;
+    const next = previewAdvice(preview, named).at(-1) ?? "";
+    const [, toRepair] = /stop node (\w+), and run "tailrace repair/.exec(next) ?? [];
+    if (toRepair && this.#random.chance(0.7)) return await this.#repair(cluster.machineOf(toRepair));
+    const names = /"tailrace cluster recover(.*?) --save-plan/.exec(next)?.[1]?.split(" ").filter(Boolean);
+    if (!names?.every((id) => this.lost.has(id))) return false;
+    const plan = planOf(preview, named);
+    if (plan === undefined) return await this.recover(names);
+    this.#scene.provoke();
+    const [isAnswered] = await Promise.all([this.commands.recover(plan), this.duringRecovery?.(preview.streams)]);
+    if (isAnswered) this.recoveries++;
+    return preview.streams.length > 0;
   }
 
   /** "A majority is lost", or a restore if no folder is left. */

@@ -6,6 +6,7 @@ import { gossip } from "./gossip.ts";
 import { lifecycle } from "./lifecycle.ts";
 import { log } from "./log.ts";
 import { node } from "./node.ts";
+import { recovery } from "./recovery.ts";
 import { routing } from "./routing.ts";
 import type { Mutants } from "./runner.ts";
 import { snapshots } from "./snapshots.ts";
@@ -22,4 +23,5 @@ export const lists: Readonly<Record<string, Mutants>> = {
   routing,
   gossip,
   node,
+  recovery,
 };

@@ -34,7 +34,8 @@ export const node: Mutants = {
     {
       broken: "a recovery never finishes if its chosen copy was rebuilt",
       rule: "rebuilt-choice-is-void",
-      instead: 'const isChosen = soleVoter && soleVoter.replica !== "" && !isLostReplica(seen, soleVoter.replica);',
+      instead:
+        'return reported.find(({ replica, voters }) => diskOf(replica) === diskOf(soleVoter?.replica ?? "") && !voters.every((voter) => voter === replica));',
       runs,
     },
     {

@@ -108,6 +108,9 @@ export function recoveredMessage(stream: RecoveredStream): RecoveredStreamMessag
     missingNodeIds: [...stream.missing],
     recovered: stream.isRecovered,
     corrupt: stream.isCorrupt === true,
+    streamId: fromPosition(stream.id),
+    lastTerm: fromPosition(stream.term),
+    corruptNodeIds: [...stream.corrupt],
   });
 }
 

@@ -34,6 +34,7 @@ import {
   type WatchServersResponse,
   WatchServersResponseSchema,
 } from "../../../wire/gen/tailrace/v1/cluster_pb.ts";
+import { plannedLossIn } from "../../../wire/recovery.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openCluster, stopping } from "../context.ts";
 import { operationsOf } from "../operation.ts";
@@ -151,12 +152,18 @@ async function transferLeadership(
 
 async function recoverStreams(
   api: ApiContext,
-  { lostNodeIds, acceptLoss }: RecoverStreamsRequest,
+  { lostNodeIds, acceptLoss, plan }: RecoverStreamsRequest,
   call: Call,
 ): Promise<RecoverStreamsResponse> {
-  const lost = [...new Set(lostNodeIds.map((id) => nodeIdOf(id, "lost_node_ids")))];
-  const streams = await call.race(openCluster(api).recoverStreams(lost, acceptLoss, call));
-  return create(RecoverStreamsResponseSchema, { streams: streams.map(recoveredMessage) });
+  const lostNodes = [...new Set(lostNodeIds.map((id) => nodeIdOf(id, "lost_node_ids")))];
+  const planned = plan && { subject: plan.clusterId, losses: plan.losses.map(plannedLossIn) };
+  const request = { lostNodes, accepted: planned ?? (acceptLoss ? ("any" as const) : undefined) };
+  const { clusterId, streams, down } = await call.race(openCluster(api).recoverStreams(request, call));
+  return create(RecoverStreamsResponseSchema, {
+    clusterId,
+    streams: streams.map(recoveredMessage),
+    downNodeIds: [...down],
+  });
 }
 
 async function finalizeUpgrade(

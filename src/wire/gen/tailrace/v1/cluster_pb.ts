@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file tailrace/v1/cluster.proto.
  */
 export const file_tailrace_v1_cluster: GenFile = /*@__PURE__*/
-  fileDesc("Chl0YWlscmFjZS92MS9jbHVzdGVyLnByb3RvEgt0YWlscmFjZS52MSLnAgoHQ2x1c3RlchIKCgJpZBgBIAEoCRIOCgZsZWFkZXIYAiABKAkSDAoEdGVybRgDIAEoBBIOCgZ2b3RlcnMYBCADKAkSFQoNdm90ZXJzX3dhbnRlZBgFIAEoDRIPCgdzdHJlYW1zGAYgASgEEhIKCmxlYWRlcmxlc3MYByABKAQSOQoSbGVhZGVybGVzc19zdHJlYW1zGAggAygLMh0udGFpbHJhY2UudjEuTGVhZGVybGVzc1N0cmVhbRIpCglkb3duZ3JhZGUYCSABKAsyFi50YWlscmFjZS52MS5Eb3duZ3JhZGUSGAoQdW5kZXJfcmVwbGljYXRlZBgKIAEoBBIgChh1bmRlcl9yZXBsaWNhdGVkX3N0cmVhbXMYCyADKAkSEwoLc3RyZWFtc19tYXgYDCABKAQSFgoOc3lzdGVtX3N0cmVhbXMYDSABKAQSFwoPc3RyZWFtc191bmtub3duGA4gASgIIjAKCURvd25ncmFkZRIPCgd2ZXJzaW9uGAEgASgJEhIKCmJsb2NrZWRfYnkYAiADKAkiggEKEExlYWRlcmxlc3NTdHJlYW0SDAoEbmFtZRgBIAEoCRIOCgZ2b3RlcnMYAiADKAkSFwoPcmVwbGFjZWRfdm90ZXJzGAMgAygJEhEKCXBsYWNlbWVudBgEIAMoCRIRCglsYXN0X3Rlcm0YBSABKAQSEQoJZW5kX2luZGV4GAYgASgEIsIECgZTZXJ2ZXISCgoCaWQYASABKAkSDwoHYXBpX3VybBgCIAEoCRIUCgxwZWVyX2FkZHJlc3MYAyABKAkSDgoGcmVnaW9uGAQgASgJEiUKBHJvbGUYBSABKA4yFy50YWlscmFjZS52MS5TZXJ2ZXJSb2xlEhAKCGlzX3ZvdGVyGAYgASgIEhEKCWlzX2xlYWRlchgHIAEoCBIPCgdpc19zZWxmGAggASgIEg8KB3ZlcnNpb24YCSABKAkSJwoFc3RhdGUYCiABKA4yGC50YWlscmFjZS52MS5TZXJ2ZXJTdGF0ZRIvCgtzdGF0ZV9zaW5jZRgLIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASDQoFbGVhZHMYDCABKAQSFQoNbGVhZHNfc3RyZWFtcxgNIAMoCRINCgVob2xkcxgOIAEoBBIpCgZoZWFsdGgYDyABKA4yGS50YWlscmFjZS52MS5TZXJ2ZXJIZWFsdGgSFQoNaGVhbHRoX3JlYXNvbhgQIAEoCRIdCgNsYWcYESABKAsyEC50YWlscmFjZS52MS5MYWcSFAoMY29weV9hZGRyZXNzGBIgASgJEigKCWV4cG9zdXJlcxgTIAMoDjIVLnRhaWxyYWNlLnYxLkV4cG9zdXJlEiQKB25vdGljZXMYFCADKAsyEy50YWlscmFjZS52MS5Ob3RpY2USHQoVYmxvY2tlZF9zZXJpYWxfbnVtYmVyGBUgASgJEhIKCmlzX3JlbW92ZWQYFiABKAgiRgoGTm90aWNlEgwKBGtpbmQYASABKAkSEgoKaXNfcHJvYmxlbRgCIAEoCBIMCgR3aGF0GAMgASgJEgwKBHRvZG8YBCABKAkipgEKA0xhZxIOCgZzdHJlYW0YASABKAkSFAoHYmF0Y2hlcxgCIAEoBEgAiAEBEhIKBWJ5dGVzGAMgASgESAGIAQESDwoCbXMYBCABKARIAogBARImCgZyZWFzb24YBSABKA4yFi50YWlscmFjZS52MS5MYWdSZWFzb24SDwoHc3RyZWFtcxgGIAEoBEIKCghfYmF0Y2hlc0IICgZfYnl0ZXNCBQoDX21zIiYKEUdldFNlcnZlcnNSZXF1ZXN0EhEKCW5hbWVzX21heBgBIAEoDSJhChJHZXRTZXJ2ZXJzUmVzcG9uc2USJQoHY2x1c3RlchgBIAEoCzIULnRhaWxyYWNlLnYxLkNsdXN0ZXISJAoHc2VydmVycxgCIAMoCzITLnRhaWxyYWNlLnYxLlNlcnZlciI9ChNXYXRjaFNlcnZlcnNSZXF1ZXN0EhEKCW5hbWVzX21heBgBIAEoDRITCgtpbnRlcnZhbF9tcxgCIAEoDSJjChRXYXRjaFNlcnZlcnNSZXNwb25zZRIlCgdjbHVzdGVyGAEgASgLMhQudGFpbHJhY2UudjEuQ2x1c3RlchIkCgdzZXJ2ZXJzGAIgAygLMhMudGFpbHJhY2UudjEuU2VydmVyIiIKD0FkZFZvdGVyUmVxdWVzdBIPCgdub2RlX2lkGAEgASgJIiIKEEFkZFZvdGVyUmVzcG9uc2USDgoGdm90ZXJzGAEgAygJIjQKElJlbW92ZVZvdGVyUmVxdWVzdBIPCgdub2RlX2lkGAEgASgJEg0KBWZvcmNlGAIgASgIIiUKE1JlbW92ZVZvdGVyUmVzcG9uc2USDgoGdm90ZXJzGAEgAygJImYKGVRyYW5zZmVyTGVhZGVyc2hpcFJlcXVlc3QSEAoGc3RyZWFtGAEgASgJSAASEQoHbm9kZV9pZBgCIAEoCUgAEhAKBnNwcmVhZBgDIAEoCEgAEgoKAnRvGAQgASgJQgYKBHdoYXQiTAoaVHJhbnNmZXJMZWFkZXJzaGlwUmVzcG9uc2USDQoFbW92ZWQYASABKAQSDgoGZmFpbGVkGAIgASgEEg8KB2ZhaWx1cmUYAyABKAkiQwoVUmVjb3ZlclN0cmVhbXNSZXF1ZXN0EhUKDWxvc3Rfbm9kZV9pZHMYASADKAkSEwoLYWNjZXB0X2xvc3MYAiABKAgiRwoWUmVjb3ZlclN0cmVhbXNSZXNwb25zZRItCgdzdHJlYW1zGAEgAygLMhwudGFpbHJhY2UudjEuUmVjb3ZlcmVkU3RyZWFtIpsBCg9SZWNvdmVyZWRTdHJlYW0SDgoGc3RyZWFtGAEgASgJEg8KB25vZGVfaWQYAiABKAkSEgoKZW5kX29mZnNldBgDIAEoBBIVCg1sb3N0X25vZGVfaWRzGAQgAygJEhgKEG1pc3Npbmdfbm9kZV9pZHMYBSADKAkSEQoJcmVjb3ZlcmVkGAYgASgIEg8KB2NvcnJ1cHQYByABKAgiGAoWRmluYWxpemVVcGdyYWRlUmVxdWVzdCIZChdGaW5hbGl6ZVVwZ3JhZGVSZXNwb25zZSqvAgoIRXhwb3N1cmUSGAoURVhQT1NVUkVfVU5TUEVDSUZJRUQQABIgChxFWFBPU1VSRV9DTElFTlRTX1dJVEhPVVRfVExTEAESIQodRVhQT1NVUkVfQ0xJRU5UU19UTFNfT1BUSU9OQUwQAhIrCidFWFBPU1VSRV9DTElFTlRTX1dJVEhPVVRfQVVUSEVOVElDQVRJT04QAxInCiNFWFBPU1VSRV9QRUVSU19XSVRIT1VUX0NFUlRJRklDQVRFUxAEEicKI0VYUE9TVVJFX1BFRVJfQ0VSVElGSUNBVEVTX09QVElPTkFMEAUSJQohRVhQT1NVUkVfQU5PTllNT1VTX0FETUlOSVNUUkFUT1JTEAYSHgoaRVhQT1NVUkVfQU5PTllNT1VTX0NIQU5HRVMQBypaCgpTZXJ2ZXJSb2xlEhsKF1NFUlZFUl9ST0xFX1VOU1BFQ0lGSUVEEAASFQoRU0VSVkVSX1JPTEVfVk9URVIQARIYChRTRVJWRVJfUk9MRV9PQlNFUlZFUhACKosBCgtTZXJ2ZXJTdGF0ZRIcChhTRVJWRVJfU1RBVEVfVU5TUEVDSUZJRUQQABIWChJTRVJWRVJfU1RBVEVfQUxJVkUQARIYChRTRVJWRVJfU1RBVEVfU1VTUEVDVBACEhUKEVNFUlZFUl9TVEFURV9ERUFEEAMSFQoRU0VSVkVSX1NUQVRFX0xFRlQQBCqcAQoMU2VydmVySGVhbHRoEh0KGVNFUlZFUl9IRUFMVEhfVU5TUEVDSUZJRUQQABIZChVTRVJWRVJfSEVBTFRIX1NFUlZJTkcQARIaChZTRVJWRVJfSEVBTFRIX0RFR1JBREVEEAISGgoWU0VSVkVSX0hFQUxUSF9TVE9QUElORxADEhoKFlNFUlZFUl9IRUFMVEhfU1RBUlRJTkcQBCpaCglMYWdSZWFzb24SGgoWTEFHX1JFQVNPTl9VTlNQRUNJRklFRBAAEhwKGExBR19SRUFTT05fTk9UX0ZPTExPV0lORxABEhMKD0xBR19SRUFTT05fU0xPVxACMvYECg5DbHVzdGVyU2VydmljZRJSCgpHZXRTZXJ2ZXJzEh4udGFpbHJhY2UudjEuR2V0U2VydmVyc1JlcXVlc3QaHy50YWlscmFjZS52MS5HZXRTZXJ2ZXJzUmVzcG9uc2UiA5ACARJVCgxXYXRjaFNlcnZlcnMSIC50YWlscmFjZS52MS5XYXRjaFNlcnZlcnNSZXF1ZXN0GiEudGFpbHJhY2UudjEuV2F0Y2hTZXJ2ZXJzUmVzcG9uc2UwARJHCghBZGRWb3RlchIcLnRhaWxyYWNlLnYxLkFkZFZvdGVyUmVxdWVzdBodLnRhaWxyYWNlLnYxLkFkZFZvdGVyUmVzcG9uc2USUAoLUmVtb3ZlVm90ZXISHy50YWlscmFjZS52MS5SZW1vdmVWb3RlclJlcXVlc3QaIC50YWlscmFjZS52MS5SZW1vdmVWb3RlclJlc3BvbnNlEmUKElRyYW5zZmVyTGVhZGVyc2hpcBImLnRhaWxyYWNlLnYxLlRyYW5zZmVyTGVhZGVyc2hpcFJlcXVlc3QaJy50YWlscmFjZS52MS5UcmFuc2ZlckxlYWRlcnNoaXBSZXNwb25zZRJZCg5SZWNvdmVyU3RyZWFtcxIiLnRhaWxyYWNlLnYxLlJlY292ZXJTdHJlYW1zUmVxdWVzdBojLnRhaWxyYWNlLnYxLlJlY292ZXJTdHJlYW1zUmVzcG9uc2USXAoPRmluYWxpemVVcGdyYWRlEiMudGFpbHJhY2UudjEuRmluYWxpemVVcGdyYWRlUmVxdWVzdBokLnRhaWxyYWNlLnYxLkZpbmFsaXplVXBncmFkZVJlc3BvbnNlQjkKD2NvbS50YWlscmFjZS52MUIMQ2x1c3RlclByb3RvUAFaFnRhaWxyYWNlL3YxO3RhaWxyYWNldjFiBnByb3RvMw", [file_google_protobuf_timestamp]);
+  fileDesc("Chl0YWlscmFjZS92MS9jbHVzdGVyLnByb3RvEgt0YWlscmFjZS52MSLnAgoHQ2x1c3RlchIKCgJpZBgBIAEoCRIOCgZsZWFkZXIYAiABKAkSDAoEdGVybRgDIAEoBBIOCgZ2b3RlcnMYBCADKAkSFQoNdm90ZXJzX3dhbnRlZBgFIAEoDRIPCgdzdHJlYW1zGAYgASgEEhIKCmxlYWRlcmxlc3MYByABKAQSOQoSbGVhZGVybGVzc19zdHJlYW1zGAggAygLMh0udGFpbHJhY2UudjEuTGVhZGVybGVzc1N0cmVhbRIpCglkb3duZ3JhZGUYCSABKAsyFi50YWlscmFjZS52MS5Eb3duZ3JhZGUSGAoQdW5kZXJfcmVwbGljYXRlZBgKIAEoBBIgChh1bmRlcl9yZXBsaWNhdGVkX3N0cmVhbXMYCyADKAkSEwoLc3RyZWFtc19tYXgYDCABKAQSFgoOc3lzdGVtX3N0cmVhbXMYDSABKAQSFwoPc3RyZWFtc191bmtub3duGA4gASgIIjAKCURvd25ncmFkZRIPCgd2ZXJzaW9uGAEgASgJEhIKCmJsb2NrZWRfYnkYAiADKAkiggEKEExlYWRlcmxlc3NTdHJlYW0SDAoEbmFtZRgBIAEoCRIOCgZ2b3RlcnMYAiADKAkSFwoPcmVwbGFjZWRfdm90ZXJzGAMgAygJEhEKCXBsYWNlbWVudBgEIAMoCRIRCglsYXN0X3Rlcm0YBSABKAQSEQoJZW5kX2luZGV4GAYgASgEIsIECgZTZXJ2ZXISCgoCaWQYASABKAkSDwoHYXBpX3VybBgCIAEoCRIUCgxwZWVyX2FkZHJlc3MYAyABKAkSDgoGcmVnaW9uGAQgASgJEiUKBHJvbGUYBSABKA4yFy50YWlscmFjZS52MS5TZXJ2ZXJSb2xlEhAKCGlzX3ZvdGVyGAYgASgIEhEKCWlzX2xlYWRlchgHIAEoCBIPCgdpc19zZWxmGAggASgIEg8KB3ZlcnNpb24YCSABKAkSJwoFc3RhdGUYCiABKA4yGC50YWlscmFjZS52MS5TZXJ2ZXJTdGF0ZRIvCgtzdGF0ZV9zaW5jZRgLIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASDQoFbGVhZHMYDCABKAQSFQoNbGVhZHNfc3RyZWFtcxgNIAMoCRINCgVob2xkcxgOIAEoBBIpCgZoZWFsdGgYDyABKA4yGS50YWlscmFjZS52MS5TZXJ2ZXJIZWFsdGgSFQoNaGVhbHRoX3JlYXNvbhgQIAEoCRIdCgNsYWcYESABKAsyEC50YWlscmFjZS52MS5MYWcSFAoMY29weV9hZGRyZXNzGBIgASgJEigKCWV4cG9zdXJlcxgTIAMoDjIVLnRhaWxyYWNlLnYxLkV4cG9zdXJlEiQKB25vdGljZXMYFCADKAsyEy50YWlscmFjZS52MS5Ob3RpY2USHQoVYmxvY2tlZF9zZXJpYWxfbnVtYmVyGBUgASgJEhIKCmlzX3JlbW92ZWQYFiABKAgiRgoGTm90aWNlEgwKBGtpbmQYASABKAkSEgoKaXNfcHJvYmxlbRgCIAEoCBIMCgR3aGF0GAMgASgJEgwKBHRvZG8YBCABKAkipgEKA0xhZxIOCgZzdHJlYW0YASABKAkSFAoHYmF0Y2hlcxgCIAEoBEgAiAEBEhIKBWJ5dGVzGAMgASgESAGIAQESDwoCbXMYBCABKARIAogBARImCgZyZWFzb24YBSABKA4yFi50YWlscmFjZS52MS5MYWdSZWFzb24SDwoHc3RyZWFtcxgGIAEoBEIKCghfYmF0Y2hlc0IICgZfYnl0ZXNCBQoDX21zIiYKEUdldFNlcnZlcnNSZXF1ZXN0EhEKCW5hbWVzX21heBgBIAEoDSJhChJHZXRTZXJ2ZXJzUmVzcG9uc2USJQoHY2x1c3RlchgBIAEoCzIULnRhaWxyYWNlLnYxLkNsdXN0ZXISJAoHc2VydmVycxgCIAMoCzITLnRhaWxyYWNlLnYxLlNlcnZlciI9ChNXYXRjaFNlcnZlcnNSZXF1ZXN0EhEKCW5hbWVzX21heBgBIAEoDRITCgtpbnRlcnZhbF9tcxgCIAEoDSJjChRXYXRjaFNlcnZlcnNSZXNwb25zZRIlCgdjbHVzdGVyGAEgASgLMhQudGFpbHJhY2UudjEuQ2x1c3RlchIkCgdzZXJ2ZXJzGAIgAygLMhMudGFpbHJhY2UudjEuU2VydmVyIiIKD0FkZFZvdGVyUmVxdWVzdBIPCgdub2RlX2lkGAEgASgJIiIKEEFkZFZvdGVyUmVzcG9uc2USDgoGdm90ZXJzGAEgAygJIjQKElJlbW92ZVZvdGVyUmVxdWVzdBIPCgdub2RlX2lkGAEgASgJEg0KBWZvcmNlGAIgASgIIiUKE1JlbW92ZVZvdGVyUmVzcG9uc2USDgoGdm90ZXJzGAEgAygJImYKGVRyYW5zZmVyTGVhZGVyc2hpcFJlcXVlc3QSEAoGc3RyZWFtGAEgASgJSAASEQoHbm9kZV9pZBgCIAEoCUgAEhAKBnNwcmVhZBgDIAEoCEgAEgoKAnRvGAQgASgJQgYKBHdoYXQiTAoaVHJhbnNmZXJMZWFkZXJzaGlwUmVzcG9uc2USDQoFbW92ZWQYASABKAQSDgoGZmFpbGVkGAIgASgEEg8KB2ZhaWx1cmUYAyABKAkibAoVUmVjb3ZlclN0cmVhbXNSZXF1ZXN0EhUKDWxvc3Rfbm9kZV9pZHMYASADKAkSEwoLYWNjZXB0X2xvc3MYAiABKAgSJwoEcGxhbhgDIAEoCzIZLnRhaWxyYWNlLnYxLlJlY292ZXJ5UGxhbiJMCgxSZWNvdmVyeVBsYW4SEgoKY2x1c3Rlcl9pZBgBIAEoCRIoCgZsb3NzZXMYAiADKAsyGC50YWlscmFjZS52MS5QbGFubmVkTG9zcyJHCgtQbGFubmVkTG9zcxIRCglzdHJlYW1faWQYASABKAQSEgoKZW5kX29mZnNldBgCIAEoBBIRCglsYXN0X3Rlcm0YAyABKAQicgoWUmVjb3ZlclN0cmVhbXNSZXNwb25zZRItCgdzdHJlYW1zGAEgAygLMhwudGFpbHJhY2UudjEuUmVjb3ZlcmVkU3RyZWFtEhIKCmNsdXN0ZXJfaWQYAiABKAkSFQoNZG93bl9ub2RlX2lkcxgDIAMoCSLbAQoPUmVjb3ZlcmVkU3RyZWFtEg4KBnN0cmVhbRgBIAEoCRIPCgdub2RlX2lkGAIgASgJEhIKCmVuZF9vZmZzZXQYAyABKAQSFQoNbG9zdF9ub2RlX2lkcxgEIAMoCRIYChBtaXNzaW5nX25vZGVfaWRzGAUgAygJEhEKCXJlY292ZXJlZBgGIAEoCBIPCgdjb3JydXB0GAcgASgIEhEKCXN0cmVhbV9pZBgIIAEoBBIRCglsYXN0X3Rlcm0YCSABKAQSGAoQY29ycnVwdF9ub2RlX2lkcxgKIAMoCSIYChZGaW5hbGl6ZVVwZ3JhZGVSZXF1ZXN0IhkKF0ZpbmFsaXplVXBncmFkZVJlc3BvbnNlKq8CCghFeHBvc3VyZRIYChRFWFBPU1VSRV9VTlNQRUNJRklFRBAAEiAKHEVYUE9TVVJFX0NMSUVOVFNfV0lUSE9VVF9UTFMQARIhCh1FWFBPU1VSRV9DTElFTlRTX1RMU19PUFRJT05BTBACEisKJ0VYUE9TVVJFX0NMSUVOVFNfV0lUSE9VVF9BVVRIRU5USUNBVElPThADEicKI0VYUE9TVVJFX1BFRVJTX1dJVEhPVVRfQ0VSVElGSUNBVEVTEAQSJwojRVhQT1NVUkVfUEVFUl9DRVJUSUZJQ0FURVNfT1BUSU9OQUwQBRIlCiFFWFBPU1VSRV9BTk9OWU1PVVNfQURNSU5JU1RSQVRPUlMQBhIeChpFWFBPU1VSRV9BTk9OWU1PVVNfQ0hBTkdFUxAHKloKClNlcnZlclJvbGUSGwoXU0VSVkVSX1JPTEVfVU5TUEVDSUZJRUQQABIVChFTRVJWRVJfUk9MRV9WT1RFUhABEhgKFFNFUlZFUl9ST0xFX09CU0VSVkVSEAIqiwEKC1NlcnZlclN0YXRlEhwKGFNFUlZFUl9TVEFURV9VTlNQRUNJRklFRBAAEhYKElNFUlZFUl9TVEFURV9BTElWRRABEhgKFFNFUlZFUl9TVEFURV9TVVNQRUNUEAISFQoRU0VSVkVSX1NUQVRFX0RFQUQQAxIVChFTRVJWRVJfU1RBVEVfTEVGVBAEKpwBCgxTZXJ2ZXJIZWFsdGgSHQoZU0VSVkVSX0hFQUxUSF9VTlNQRUNJRklFRBAAEhkKFVNFUlZFUl9IRUFMVEhfU0VSVklORxABEhoKFlNFUlZFUl9IRUFMVEhfREVHUkFERUQQAhIaChZTRVJWRVJfSEVBTFRIX1NUT1BQSU5HEAMSGgoWU0VSVkVSX0hFQUxUSF9TVEFSVElORxAEKloKCUxhZ1JlYXNvbhIaChZMQUdfUkVBU09OX1VOU1BFQ0lGSUVEEAASHAoYTEFHX1JFQVNPTl9OT1RfRk9MTE9XSU5HEAESEwoPTEFHX1JFQVNPTl9TTE9XEAIy9gQKDkNsdXN0ZXJTZXJ2aWNlElIKCkdldFNlcnZlcnMSHi50YWlscmFjZS52MS5HZXRTZXJ2ZXJzUmVxdWVzdBofLnRhaWxyYWNlLnYxLkdldFNlcnZlcnNSZXNwb25zZSIDkAIBElUKDFdhdGNoU2VydmVycxIgLnRhaWxyYWNlLnYxLldhdGNoU2VydmVyc1JlcXVlc3QaIS50YWlscmFjZS52MS5XYXRjaFNlcnZlcnNSZXNwb25zZTABEkcKCEFkZFZvdGVyEhwudGFpbHJhY2UudjEuQWRkVm90ZXJSZXF1ZXN0Gh0udGFpbHJhY2UudjEuQWRkVm90ZXJSZXNwb25zZRJQCgtSZW1vdmVWb3RlchIfLnRhaWxyYWNlLnYxLlJlbW92ZVZvdGVyUmVxdWVzdBogLnRhaWxyYWNlLnYxLlJlbW92ZVZvdGVyUmVzcG9uc2USZQoSVHJhbnNmZXJMZWFkZXJzaGlwEiYudGFpbHJhY2UudjEuVHJhbnNmZXJMZWFkZXJzaGlwUmVxdWVzdBonLnRhaWxyYWNlLnYxLlRyYW5zZmVyTGVhZGVyc2hpcFJlc3BvbnNlElkKDlJlY292ZXJTdHJlYW1zEiIudGFpbHJhY2UudjEuUmVjb3ZlclN0cmVhbXNSZXF1ZXN0GiMudGFpbHJhY2UudjEuUmVjb3ZlclN0cmVhbXNSZXNwb25zZRJcCg9GaW5hbGl6ZVVwZ3JhZGUSIy50YWlscmFjZS52MS5GaW5hbGl6ZVVwZ3JhZGVSZXF1ZXN0GiQudGFpbHJhY2UudjEuRmluYWxpemVVcGdyYWRlUmVzcG9uc2VCOQoPY29tLnRhaWxyYWNlLnYxQgxDbHVzdGVyUHJvdG9QAVoWdGFpbHJhY2UvdjE7dGFpbHJhY2V2MWIGcHJvdG8z", [file_google_protobuf_timestamp]);
 
 /**
  * A cluster, as one of its nodes knows it.
@@ -793,11 +793,19 @@ export type RecoverStreamsRequest = Message<"tailrace.v1.RecoverStreamsRequest">
   lostNodeIds: string[];
 
   /**
-   * If false, the call changes nothing and only reports what would be lost.
+   * Recover the streams, whatever they lose. Prefer `plan`.
    *
    * @generated from field: bool accept_loss = 2;
    */
   acceptLoss: boolean;
+
+  /**
+   * Recover the streams, unless they would lose more than this. Leave `accept_loss` false: a node that is too old for
+   * plans then changes nothing, and answers without `cluster_id`.
+   *
+   * @generated from field: tailrace.v1.RecoveryPlan plan = 3;
+   */
+  plan?: RecoveryPlan | undefined;
 };
 
 /**
@@ -806,6 +814,69 @@ export type RecoverStreamsRequest = Message<"tailrace.v1.RecoverStreamsRequest">
  */
 export const RecoverStreamsRequestSchema: GenMessage<RecoverStreamsRequest> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_cluster, 16);
+
+/**
+ * The losses that an operator accepts, from the response to a dry run.
+ *
+ * @generated from message tailrace.v1.RecoveryPlan
+ */
+export type RecoveryPlan = Message<"tailrace.v1.RecoveryPlan"> & {
+  /**
+   * Its `cluster_id`.
+   *
+   * @generated from field: string cluster_id = 1;
+   */
+  clusterId: string;
+
+  /**
+   * One for each of its streams.
+   *
+   * @generated from field: repeated tailrace.v1.PlannedLoss losses = 2;
+   */
+  losses: PlannedLoss[];
+};
+
+/**
+ * Describes the message tailrace.v1.RecoveryPlan.
+ * Use `create(RecoveryPlanSchema)` to create a new message.
+ */
+export const RecoveryPlanSchema: GenMessage<RecoveryPlan> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_cluster, 17);
+
+/**
+ * A stream may continue from a copy of this term that has at least these records.
+ *
+ * @generated from message tailrace.v1.PlannedLoss
+ */
+export type PlannedLoss = Message<"tailrace.v1.PlannedLoss"> & {
+  /**
+   * As in RecoveredStream.
+   *
+   * @generated from field: uint64 stream_id = 1;
+   */
+  streamId: bigint;
+
+  /**
+   * As in RecoveredStream.
+   *
+   * @generated from field: uint64 end_offset = 2;
+   */
+  endOffset: bigint;
+
+  /**
+   * As in RecoveredStream.
+   *
+   * @generated from field: uint64 last_term = 3;
+   */
+  lastTerm: bigint;
+};
+
+/**
+ * Describes the message tailrace.v1.PlannedLoss.
+ * Use `create(PlannedLossSchema)` to create a new message.
+ */
+export const PlannedLossSchema: GenMessage<PlannedLoss> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_cluster, 18);
 
 /**
  * Result of RecoverStreams.
@@ -819,6 +890,20 @@ export type RecoverStreamsResponse = Message<"tailrace.v1.RecoverStreamsResponse
    * @generated from field: repeated tailrace.v1.RecoveredStream streams = 1;
    */
   streams: RecoveredStream[];
+
+  /**
+   * The cluster's id. Empty if a node is too old for plans.
+   *
+   * @generated from field: string cluster_id = 2;
+   */
+  clusterId: string;
+
+  /**
+   * The nodes that may have copies, and don't answer. A recovery needs all of them in `lost_node_ids`.
+   *
+   * @generated from field: repeated string down_node_ids = 3;
+   */
+  downNodeIds: string[];
 };
 
 /**
@@ -826,7 +911,7 @@ export type RecoverStreamsResponse = Message<"tailrace.v1.RecoverStreamsResponse
  * Use `create(RecoverStreamsResponseSchema)` to create a new message.
  */
 export const RecoverStreamsResponseSchema: GenMessage<RecoverStreamsResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_cluster, 17);
+  messageDesc(file_tailrace_v1_cluster, 19);
 
 /**
  * A stream that lost a majority of its copies.
@@ -863,15 +948,15 @@ export type RecoveredStream = Message<"tailrace.v1.RecoveredStream"> & {
   lostNodeIds: string[];
 
   /**
-   * Nodes that may have another copy, but do not respond or run on another disk. The stream is not recovered until this
-   * list is empty, because their copies may have more records.
+   * Nodes that are not named, and that do not respond or had the stream on an earlier disk. Nothing is recovered until
+   * this list is empty, because their copies may have more records.
    *
    * @generated from field: repeated string missing_node_ids = 5;
    */
   missingNodeIds: string[];
 
   /**
-   * Whether the stream accepts appends again.
+   * Whether the stream has a leader again.
    *
    * @generated from field: bool recovered = 6;
    */
@@ -883,6 +968,27 @@ export type RecoveredStream = Message<"tailrace.v1.RecoveredStream"> & {
    * @generated from field: bool corrupt = 7;
    */
   corrupt: boolean;
+
+  /**
+   * Its id.
+   *
+   * @generated from field: uint64 stream_id = 8;
+   */
+  streamId: bigint;
+
+  /**
+   * Term of the last batch in the copy on `node_id`; 0 without a copy.
+   *
+   * @generated from field: uint64 last_term = 9;
+   */
+  lastTerm: bigint;
+
+  /**
+   * Other nodes whose copies are corrupt. A repair may save more records than the copy on `node_id` has.
+   *
+   * @generated from field: repeated string corrupt_node_ids = 10;
+   */
+  corruptNodeIds: string[];
 };
 
 /**
@@ -890,7 +996,7 @@ export type RecoveredStream = Message<"tailrace.v1.RecoveredStream"> & {
  * Use `create(RecoveredStreamSchema)` to create a new message.
  */
 export const RecoveredStreamSchema: GenMessage<RecoveredStream> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_cluster, 18);
+  messageDesc(file_tailrace_v1_cluster, 20);
 
 /**
  * Parameters of FinalizeUpgrade.
@@ -905,7 +1011,7 @@ export type FinalizeUpgradeRequest = Message<"tailrace.v1.FinalizeUpgradeRequest
  * Use `create(FinalizeUpgradeRequestSchema)` to create a new message.
  */
 export const FinalizeUpgradeRequestSchema: GenMessage<FinalizeUpgradeRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_cluster, 19);
+  messageDesc(file_tailrace_v1_cluster, 21);
 
 /**
  * Result of FinalizeUpgrade.
@@ -920,7 +1026,7 @@ export type FinalizeUpgradeResponse = Message<"tailrace.v1.FinalizeUpgradeRespon
  * Use `create(FinalizeUpgradeResponseSchema)` to create a new message.
  */
 export const FinalizeUpgradeResponseSchema: GenMessage<FinalizeUpgradeResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_cluster, 20);
+  messageDesc(file_tailrace_v1_cluster, 22);
 
 /**
  * A way in which a node is open to anyone who can reach its ports. A port on loopback counts as closed, unless it is
@@ -1258,8 +1364,9 @@ export const ClusterService: GenService<{
   },
   /**
    * Recovers streams that have permanently lost a majority of their copies. Each continues from its most complete
-   * remaining copy, so records that only the lost copies had are lost. Without `accept_loss` the call is a dry run. It
-   * is safe to repeat, and is rejected while one of the named nodes is up and still has its data.
+   * remaining copy, so records that only the lost copies had are lost. Without `plan` or `accept_loss` the call is a
+   * dry run. It is safe to repeat. Every node must answer or be named, because the data folders of all others are
+   * excluded for good.
    *
    * @generated from rpc tailrace.v1.ClusterService.RecoverStreams
    */

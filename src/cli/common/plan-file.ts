@@ -1,0 +1,74 @@
+/**
+ * The files of `--save-plan` and `--plan`. `-` stands for standard output and input, because a container may have no
+ * folder to write to.
+ * @module
+ */
+import { decodeText } from "../../base/text-file.ts";
+import { type Loss, type LossPlan, newPlanHint } from "../../model/loss-plan.ts";
+import { CommandError, exitCodes } from "./exit.ts";
+import { cannotRead, readAtMost, standardInput } from "./input-file.ts";
+import { writeError } from "./notice.ts";
+import { printResults, standardOutput } from "./output.ts";
+import { replaceFiles } from "./whole-files.ts";
+
+export interface PlanOptions {
+  readonly savePlan?: string;
+  readonly plan?: string;
+  readonly json?: boolean;
+}
+
+const format = "tailrace-plan 1";
+/** Enough for a million streams with ordinary names. */
+const planMaxBytes = 128 << 20;
+
+/** Resolves with the name to give to `--plan`. */
+export async function savePlan(file: string, { losses, ...head }: LossPlan): Promise<string> {
+  const rows = losses.map((loss) => `\n${JSON.stringify(loss)}`).join(",");
+  const text = `${JSON.stringify({ format, ...head }).slice(0, -1)},"losses":[${rows}\n]}\n`;
+  if (file === "-") await standardOutput().write(text);
+  else {
+    await replaceFiles([{ path: file, text, mode: 0o644 }]).catch((error: unknown) => {
+      if (!(error instanceof CommandError)) throw error;
+      throw new CommandError(`${error.message} With "--save-plan -", the plan goes to standard output.`);
+    });
+  }
+  return file;
+}
+
+/** Like `printResults`, but leaves standard output to the plan if it goes there. */
+export async function printPreview(options: PlanOptions, items: readonly object[], text: string): Promise<void> {
+  if (options.savePlan === "-") writeError(`${text}\n`);
+  else await printResults(options, items, text);
+}
+
+/** @throws {CommandError} The file is no plan, or one for another command. */
+export function readPlan(file: string, command: LossPlan["command"]): LossPlan {
+  const name = file === "-" ? "standard input" : file;
+  let bytes: Buffer;
+  try {
+    bytes = readAtMost(file === "-" ? standardInput : file, planMaxBytes);
+  } catch (error) {
+    throw cannotRead(name, error, exitCodes.usage);
+  }
+  const plan = parse(decodeText(bytes));
+  if (plan === undefined) throw new CommandError(`${name} is not a complete plan. ${newPlanHint}.`, exitCodes.usage);
+  if (plan.command === command) return plan;
+  const what = `${name} is a plan for "tailrace ${plan.command}", not for "tailrace ${command}"`;
+  throw new CommandError(`${what}. Run that command, or save a new plan with --save-plan.`, exitCodes.usage);
+}
+
+function parse(text: string): LossPlan | undefined {
+  try {
+    const plan: Partial<LossPlan> & { format?: unknown } = JSON.parse(text);
+    const { command, subject, lostNodes, losses } = plan;
+    if (plan.format !== format || typeof command !== "string" || typeof subject !== "string") return undefined;
+    if (!lostNodes?.every((node) => typeof node === "string") || !losses?.every(isLoss)) return undefined;
+    return { command, subject, lostNodes, losses };
+  } catch {
+    return undefined;
+  }
+}
+
+function isLoss({ id, stream, from, to = 0, term = 0 }: Loss): boolean {
+  return typeof stream === "string" && [id, from, to, term].every((one) => Number.isSafeInteger(one) && one >= 0);
+}

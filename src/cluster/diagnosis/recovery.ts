@@ -1,0 +1,115 @@
+/**
+ * Derives the plan and the operator's next step from the response of `RecoverStreams`.
+ * @module
+ */
+import type { MessageInitShape } from "@bufbuild/protobuf";
+import { shellWord } from "../../base/shell-word.ts";
+import { resumeHint } from "../../model/branch.ts";
+import type { LossPlan } from "../../model/loss-plan.ts";
+import type {
+  RecoveredStream,
+  RecoverStreamsRequestSchema,
+  RecoverStreamsResponse,
+} from "../../wire/gen/tailrace/v1/cluster_pb.ts";
+import { toPosition } from "../../wire/position.ts";
+import { plannedLossMessage } from "../../wire/recovery.ts";
+
+export const pauseNotice = `Retention and expiry of the recovered streams are paused. ${resumeHint}.`;
+
+/** Undefined while nodes must be started or named, and if the cluster is too old for plans. */
+export function planOf(preview: RecoverStreamsResponse, lostNodes: readonly string[]): LossPlan | undefined {
+  const { clusterId, streams } = preview;
+  if (clusterId === "" || unnamedIn(preview, lostNodes).length > 0) return undefined;
+  const losses = streams
+    .filter(({ corrupt }) => !corrupt)
+    .map(({ streamId, stream, endOffset, lastTerm }) => ({
+      id: toPosition(streamId, "stream_id"),
+      stream,
+      from: toPosition(endOffset, "end_offset"),
+      term: toPosition(lastTerm, "last_term"),
+    }));
+  return { command: "cluster recover", subject: clusterId, lostNodes, losses };
+}
+
+export function requestFor({
+  subject,
+  lostNodes,
+  losses,
+}: LossPlan): MessageInitShape<typeof RecoverStreamsRequestSchema> {
+  // rule plan-does-not-accept-loss: a node that ignores the plan must change nothing
+  return { lostNodeIds: [...lostNodes], plan: { clusterId: subject, losses: losses.map(plannedLossMessage) } };
+}
+
+/** What an operator must know before a recovery. The last line is the next step. @param planFile The saved plan, if any. */
+export function previewAdvice(preview: RecoverStreamsResponse, named: readonly string[], planFile?: string): string[] {
+  const { streams, downNodeIds } = preview;
+  if (streams.length === 0 && named.length === 0)
+    return ["No stream has lost a majority of its copies.", 'Next: run "tailrace cluster status".'];
+  const unnamed = unnamedIn(preview, named);
+  const nodes = [...new Set([...named, ...unnamed])].sort();
+  const [down, replaced] = [
+    nodes.filter((id) => downNodeIds.includes(id)),
+    nodes.filter((id) => !downNodeIds.includes(id)),
+  ];
+  const corrupt = corruptIn(streams);
+  const lines = [
+    streams.length === 0 && "No stream has lost a majority of its copies.",
+    down.length > 0 &&
+      `Down: ${down.join(", ")}. If a node's disk still exists, start the node with it instead. A recovery excludes their disks for good.`,
+    replaced.length > 0 &&
+      `On a new disk: ${replaced.join(", ")}. If an earlier disk still exists, go back to it instead. Otherwise leave the node running: it keeps its current disk.`,
+    corrupt.length > 0 && `Corrupt copies on ${corrupt.join(", ")} don't count. A repair may save a part of them.`,
+    streams.some(({ nodeId }) => nodeId === "") && "A stream without a copy starts again with no records.",
+    streams.some(({ stream }) => stream === "_consumers") &&
+      "_consumers holds the cursors, groups and subscriptions. List them after the recovery, and create the lost ones again.",
+    "Nothing was changed.",
+  ].filter((line) => line !== false);
+  const condition = nodes.length === 0 ? "" : `only if the disks of ${nodes.join(", ")} are lost for good, `;
+  const plan = `${condition}run "${planFile === undefined ? saveCommand(nodes) : `tailrace cluster recover --plan ${shellWord(planFile)}`}"`;
+  const [toRepair] = repairFirst(streams);
+  return [...lines, `Next: ${toRepair === undefined ? plan : `${repairStep(toRepair)}. To do without, ${plan}`}.`];
+}
+
+/** What an operator must know after a recovery. The last line is the next step. */
+export function outcomeAdvice({ streams, downNodeIds }: RecoverStreamsResponse, named: readonly string[]): string[] {
+  const lines = [
+    streams.length === 0 && "No stream was left to recover.",
+    named.length > 0 && `The lost disks of ${named.join(", ")} can't rejoin the cluster.`,
+    streams.some(({ recovered }) => recovered) &&
+      `Lost offsets are reused. Cursors, groups and subscriptions have moved back to match: do the same for readers that keep their own offset.\n${pauseNotice}`,
+  ].filter((line) => line !== false);
+  const waiting = streams.filter(({ recovered }) => !recovered);
+  const toRepair = waiting.find(({ corrupt }) => corrupt);
+  if (toRepair) return [...lines, `Next: ${repairStep(toRepair.nodeId)}.`];
+  if (waiting.length > 0) return [...lines, `Next: run "${saveCommand(named)}" for the streams that are left.`];
+  const start =
+    downNodeIds.length === 0
+      ? ""
+      : `start ${downNodeIds.join(", ")} with empty data folders, or other nodes instead. Then `;
+  return [...lines, `Next: ${start}run "tailrace cluster status".`];
+}
+
+/** The nodes that must be started or named before a recovery. */
+export function unnamedIn({ streams, downNodeIds }: RecoverStreamsResponse, named: readonly string[]): string[] {
+  if (streams.length === 0 && named.length === 0) return [];
+  const missing = new Set([...downNodeIds, ...streams.flatMap(({ missingNodeIds }) => missingNodeIds)]);
+  return [...missing].filter((id) => !named.includes(id)).sort();
+}
+
+function corruptIn(streams: readonly RecoveredStream[]): string[] {
+  return [...new Set(streams.flatMap(({ corruptNodeIds }) => corruptNodeIds))].sort();
+}
+
+/** The nodes whose corrupt copies are the best or the last ones of a stream. */
+function repairFirst(streams: readonly RecoveredStream[]): string[] {
+  const best = streams.flatMap(({ corrupt, nodeId }) => (corrupt ? nodeId : []));
+  return [...best, ...corruptIn(streams.filter(({ nodeId }) => nodeId === ""))];
+}
+
+function repairStep(node: string): string {
+  return `stop node ${node}, and run "tailrace repair DIR" on its data folder`;
+}
+
+function saveCommand(nodes: readonly string[]): string {
+  return ["tailrace cluster recover", ...nodes, "--save-plan plan.json"].join(" ");
+}

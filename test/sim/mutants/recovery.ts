@@ -1,0 +1,95 @@
+import type { Mutants } from "./runner.ts";
+
+const file = "src/cluster/stream-recovery.test.ts";
+
+/** The rules of a recovery's survey, plan and exclusion. */
+export const recovery: Mutants = {
+  simulator: "node",
+  calm: `${file} > a preview changes nothing`,
+  mutants: [
+    {
+      broken: "a recovery excludes a removed node that the operator hasn't named",
+      rule: "survey-includes-removed-nodes",
+      instead: "const nodes = [...new Set([...context.members().map(({ id }) => id), ...needed])].sort();",
+      fails: `${file} > needs a removed node`,
+    },
+    {
+      broken: "a survey takes a slow node for lost",
+      rule: "survey-awaits-running-nodes",
+      instead: "return false;",
+      fails: `${file} > waits for a node that is slow`,
+    },
+    {
+      broken: "a recovery excludes a node that the operator hasn't named",
+      rule: "every-node-answers-or-is-named",
+      instead: "const unnamed = new Set();",
+      fails: `${file} > needs each node that is down`,
+    },
+    {
+      broken: "a recovery gives up an earlier disk that the operator hasn't named",
+      rule: "earlier-disk-is-named",
+      instead: "const replaced = [];",
+      fails: "src/cluster/lost-copies.test.ts > a voter that runs on another disk",
+    },
+    {
+      broken: "a plan that is too small still excludes the disks",
+      rule: "plan-is-checked-first",
+      instead: "const why = undefined;",
+      fails: `${file} > rejects an unlisted stream`,
+    },
+    {
+      broken: "a stream resumes while the lost disks can still return",
+      rule: "exclude-before-resuming",
+      instead: "",
+      fails: `${file} > is in force on all nodes`,
+    },
+    {
+      broken: "a folder from an aborted attempt passes after a later one",
+      rule: "attempt-has-own-epoch",
+      instead: "const epoch = Math.max(...held);",
+      fails: `${file} > covers a folder that took part`,
+    },
+    {
+      broken: "an interrupted recovery excludes nodes that have their data",
+      rule: "hold-before-require",
+      instead: "",
+      fails: `${file} > never excludes a node that takes part`,
+    },
+    {
+      broken: "a recovery decides by a survey from before the exclusion",
+      rule: "survey-after-exclusion",
+      instead: "const { late, silent, lost, resumed } = first;",
+      fails: `${file} > can be repeated`,
+    },
+    {
+      broken: "a node that misses an answer loses its copies",
+      rule: "missed-answer-decides-nothing",
+      instead: "",
+      fails: `${file} > decides nothing while a node`,
+    },
+    {
+      broken: "a recovery loses more than its plan has listed",
+      rule: "resume-only-within-plan",
+      instead: "const excess = new Set();",
+      fails: `${file} > leaves a stream whose copy shrinks`,
+    },
+    {
+      broken: "a node that is too old for plans recovers without one",
+      rule: "plan-does-not-accept-loss",
+      instead: "return { lostNodeIds: [...lostNodes], acceptLoss: true };",
+      fails: "src/cluster/diagnosis/recovery.test.ts > a node that ignores the plan",
+    },
+    {
+      broken: "an excluded folder with an unreadable catalogue rejoins",
+      rule: "only-empty-folder-gets-epochs",
+      instead: "const epochs = response.epochs;",
+      fails: "test/sim/node-directed.test.ts > an excluded folder stays out",
+    },
+    {
+      broken: "an excluded node leads the nodes that have excluded it",
+      rule: "exclusion-is-mutual",
+      instead: "if (!excludes(own, peer)) return;",
+      fails: "src/peer/peer-service.test.ts > an excluded node rejects",
+    },
+  ],
+};

@@ -8,6 +8,7 @@ import { backupNames, type Manifest } from "../archive/manifest.ts";
 import type { Store } from "../archive/store.ts";
 import { coldCode, coldFault, coldHint } from "../archive/unreadable-error.ts";
 import { endOf } from "../model/archive-list.ts";
+import type { Loss } from "../model/loss-plan.ts";
 import { consumersName } from "../model/stream-name.ts";
 import { metaGroup } from "../offline/check/streams-seen.ts";
 import { BackupError, isBackupFailure } from "./backup-error.ts";
@@ -70,6 +71,18 @@ export function damageJson(surveys: readonly Survey[], choice: PartChoice): obje
       log.id === metaGroup ? {} : { kept: keptOffsets(survey, choice), lost: lostOffsets(survey, choice) };
     return { name: log.name, streamId: log.id, files, ...offsets };
   });
+}
+
+/** The offsets that a restore loses of a damaged log. For the catalogue, those of its damaged changes. */
+export function lossesOf(survey: Survey, choice: PartChoice): Loss[] {
+  const { log, damage, archiveDamage } = survey;
+  const lost = log.id === metaGroup ? damage : lostOffsets(survey, choice);
+  return [...lost, ...archiveDamage].map(({ firstOffset = 0, endOffset }) => ({
+    id: log.id,
+    stream: log.name,
+    from: firstOffset,
+    to: endOffset,
+  }));
 }
 
 function damagedText(damage: readonly Offsets[]): string {

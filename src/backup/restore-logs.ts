@@ -17,6 +17,7 @@ import type { SnapshotLog } from "../log/recovery/new-journal.ts";
 import type { LogPosition } from "../log/state/types.ts";
 import type { ArchiveList } from "../model/archive-list.ts";
 import { BatchKind, type StoredBatch } from "../model/batch.ts";
+import { beyondPlan, type Loss, newPlanHint, whyBeyondPlan } from "../model/loss-plan.ts";
 import { consumersName } from "../model/stream-name.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
 import { FactsSeen } from "../offline/check/facts-seen.ts";
@@ -30,7 +31,7 @@ import type { StoredCreation } from "../wire/stored-stream.ts";
 import { archivedRangesOf, ListedPieces, missingObjectsOf, piecesOf } from "./archived-part.ts";
 import { BackupError } from "./backup-error.ts";
 import { readCatalogue } from "./catalogue.ts";
-import { damageLines, reportFiles } from "./damage-report.ts";
+import { damageLines, lossesOf, reportFiles } from "./damage-report.ts";
 import { type Expiring, ExpirySeen } from "./expiry.ts";
 import { forEachLog } from "./for-each-log.ts";
 import { type NewBatch, writeLog } from "./log-writer.ts";
@@ -41,6 +42,8 @@ export interface Source {
   readonly store: Store;
   readonly manifest: Manifest;
   readonly acceptLoss: boolean;
+  /** Without `acceptLoss`, these losses are accepted. */
+  readonly planned?: readonly Loss[] | undefined;
   readonly part: PartChoice;
   /** If false, retention by age and expiry at a fixed time are turned off. */
   readonly retention: boolean;
@@ -100,7 +103,7 @@ export async function restoreLogs(
   const catalogue = await readCatalogue(store, meta);
   const { seen } = catalogue;
   const damaged: Survey[] = catalogue.damage.length > 0 ? [catalogue] : [];
-  if (damaged.length > 0 && !source.acceptLoss) throw await rejection(source, catalogue);
+  if (damaged.length > 0 && !isAccepted(source, catalogue)) throw await rejection(source, catalogue);
   const last = catalogue.parts.at(-1)?.end;
   const endIndex = present(meta.pieces.at(-1), "the catalogue has no batch").endIndex;
   // Each checkpoint has the whole catalogue, so only damage after the last one loses anything.
@@ -169,7 +172,7 @@ async function restoreLog(context: Context, log: CopiedLog, ends: ReadonlyMap<nu
   if (whole !== undefined) return whole;
   const survey = { ...(await surveyLog(store, log, ({ batches }) => learn(seen, batches))), archiveDamage };
   const isDamaged = allDamageOf(survey).length > 0;
-  if (isDamaged && !context.acceptLoss) throw await rejection(context, survey);
+  if (isDamaged && !isAccepted(context, survey)) throw await rejection(context, survey);
   const part = keptPart(survey, context.part);
   if (part === undefined) return { log: { ...log, pieces: [], archived: undefined }, damaged: survey };
   const kept = await writePart(context, log, part, ends);
@@ -316,9 +319,15 @@ async function removeOtherLogs(disk: Disk, folder: string, ids: readonly number[
   }
 }
 
-async function rejection({ store, manifest, part, notify }: Source, survey: Survey): Promise<BackupError> {
+function isAccepted({ acceptLoss, planned, part }: Source, survey: Survey): boolean {
+  return acceptLoss || (planned !== undefined && beyondPlan(planned, lossesOf(survey, part)).length === 0);
+}
+
+async function rejection({ store, manifest, part, planned, notify }: Source, survey: Survey): Promise<BackupError> {
   const hint = await reportFiles(store, manifest, [survey], notify);
   for (const line of damageLines([survey], part)) notify(`${line}.`);
+  const why = planned && whyBeyondPlan(planned, lossesOf(survey, part));
+  if (why !== undefined) return new BackupError(`Cannot restore backup ${manifest.name}: ${why}. ${newPlanHint}.`);
   return new BackupError(
     `Cannot restore backup ${manifest.name}: it is damaged. --check lists all damage. ${hint}. Otherwise add --accept-loss to restore the rest.`,
   );

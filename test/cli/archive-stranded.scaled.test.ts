@@ -83,6 +83,15 @@ test(
       assert.match(stderr, /"s".*; salvaged into salvaged\/s\/10-\w+\n.*"newer".*; not salvaged/);
     }
     for (const _ of [1, 2]) assert.deepEqual(await salvaged(node), ["s 10-20", "newer 0-8"]);
+    const file = `${newPath()}.json`;
+    assert.match(await runOk(node.url, ["archive", "adopt", "--save-plan", file]), /delete 5 stranded objects/);
+    const plan = JSON.parse(fs.readFileSync(file, "utf8"));
+    fs.writeFileSync(file, JSON.stringify({ ...plan, losses: plan.losses.slice(0, 1) }));
+    assert.match(
+      (await run(node.url, ["archive", "adopt", "--plan", file])).stderr,
+      /Nothing is discarded.*of "newer"/,
+    );
+    assert.match(await status(), /the archive has 5 stranded objects/);
     await runOk(node.url, ["archive", "adopt", "--accept-loss"]);
     assert.doesNotMatch(await status(), /stranded/);
     await until(() => !stranded.some((file) => fs.existsSync(file)));

@@ -64,6 +64,20 @@ test("--check lists all damage by stream and offsets, and --accept-loss restores
   await runOk("", ["restore", location, "--check", "--backup", (await backUp(copy, location)).name]);
 });
 
+test("a plan accepts the damage that it lists, and no more", async () => {
+  const { location, piece } = copyOfPlace();
+  const file = `${newPath()}.json`;
+  flipBit(piece("large", 1));
+  assert.match(await runOk("", ["restore", location, "--backup", firstName, "--save-plan", file]), /DIR --plan /);
+  assert.match(
+    await runOk("", ["restore", location, newPath(), "--plan", file]),
+    new RegExp(`restored backup ${firstName} `),
+  );
+  fs.rmSync(piece("small", 0));
+  const { code, stderr } = await run("", ["restore", location, newPath(), "--plan", file]);
+  assert.deepEqual([code, /the plan doesn't list: offsets 0 to 0 of "small"/.test(stderr)], [1, true], stderr);
+});
+
 test("--salvage prints every intact record that a restore loses", async () => {
   const { location, piece } = copyOfPlace();
   flipBit(piece("large", 1));

@@ -1,6 +1,7 @@
 import type { Command } from "commander";
 import { clientCommand, subcommand } from "../common/declare.ts";
 import type { Ended } from "../common/options.ts";
+import { planOption, savePlanOption } from "../common/options.ts";
 
 const salvagedPrefix = "salvaged/";
 
@@ -56,6 +57,8 @@ export function addArchive(program: Command, ended: Ended): void {
   })
     .option("--prefix <prefix>", "where to look for salvaged records", salvagedPrefix)
     .option("--force", "also adopt a location whose owner object is lost")
+    .addOption(savePlanOption())
+    .addOption(planOption("adopt the archive, and let the sweep delete its stranded objects"))
     .option("--accept-loss", "let the sweep delete the stranded objects; also if the cluster is the owner already")
     .option("--json", "print JSON")
     .action(async (options) => (await import("./adopt.ts")).adoptArchive(options));

@@ -1,26 +1,28 @@
 /**
- * `tailrace restore --check`: reads and verifies all data of a backup.
+ * `tailrace restore --check` and `--save-plan`: reads and verifies all data of a backup.
  * @module
  */
 
 import { bytesOf, type CopiedLog, countOf } from "../../archive/manifest.ts";
 import { checkLog } from "../../backup/check-log.ts";
 import { type ChoiceOptions, chooseBackup } from "../../backup/choice.ts";
-import { damageJson, damageLines, reportFiles, salvageHint } from "../../backup/damage-report.ts";
+import { damageJson, damageLines, lossesOf, reportFiles, salvageHint } from "../../backup/damage-report.ts";
 import { forEachLog } from "../../backup/for-each-log.ts";
+import { flagsOf, selectionOf } from "../../backup/selection.ts";
 import { allDamageOf, type PartChoice } from "../../backup/survey.ts";
+import { shellWord } from "../../base/shell-word.ts";
 import { counted, formatBytes } from "../../base/units.ts";
 import { keptBytesOf } from "../../model/archive-list.ts";
 import { CommandError } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
 import { printResult } from "../common/output.ts";
+import { type PlanOptions, printPreview, savePlan } from "../common/plan-file.ts";
 import { jsonOf } from "./manifest-json.ts";
 import { openStore } from "./open-store.ts";
 import { withProgress } from "./progress.ts";
 
-export interface CheckOptions extends ChoiceOptions {
+export interface CheckOptions extends ChoiceOptions, PlanOptions {
   readonly part: PartChoice;
-  readonly json?: boolean;
 }
 
 export async function checkBackup(place: string, options: CheckOptions): Promise<void> {
@@ -33,6 +35,27 @@ export async function checkBackup(place: string, options: CheckOptions): Promise
   });
   const damaged = surveys.filter((survey) => allDamageOf(survey).length > 0);
   const facts = { ...jsonOf(manifest), checkedBytes: bytes, damaged: damageJson(damaged, options.part) };
+  if (options.savePlan !== undefined) {
+    // A backup that is only cold, or was just removed, must not be given up.
+    if (damaged.length > 0) await reportFiles(store, manifest, damaged, notice);
+    const losses = damaged.flatMap((survey) => lossesOf(survey, options.part));
+    const file = await savePlan(options.savePlan, {
+      command: "restore",
+      subject: manifest.name,
+      lostNodes: [],
+      losses,
+    });
+    const flags = [flagsOf(selectionOf(options)), options.part !== "largest" && `--part ${options.part}`].filter(
+      Boolean,
+    );
+    const command = [`tailrace restore ${shellWord(place)} DIR`, ...flags, `--plan ${shellWord(file)}`].join(" ");
+    const lines = [
+      ...damageLines(damaged, options.part),
+      `A restore of backup ${manifest.name} of cluster ${manifest.clusterId} has ${countOf(manifest)}, and loses all later records`,
+      `Nothing was changed. Next: stop all nodes of the old cluster, and run "${command}" with an empty folder`,
+    ];
+    return await printPreview(options, [facts], lines.join("\n"));
+  }
   if (damaged.length === 0) {
     const content = `${countOf(manifest)}, ${formatBytes(bytes)}, of cluster ${manifest.clusterId}`;
     return await printResult(options, facts, `backup ${manifest.name} is intact: ${content}`);

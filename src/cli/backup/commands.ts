@@ -3,7 +3,16 @@ import { TailraceError } from "../../model/errors.ts";
 import { checkStreamPattern } from "../../model/stream-pattern.ts";
 import { clientCommand, subcommand } from "../common/declare.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
-import { type Ended, parseCount, parseFile, parseFolder, parseList, parseName } from "../common/options.ts";
+import {
+  type Ended,
+  parseCount,
+  parseFile,
+  parseFolder,
+  parseList,
+  parseName,
+  planOption,
+  savePlanOption,
+} from "../common/options.ts";
 
 const placeHelp = "where the backups are kept: a folder, or s3://BUCKET/PREFIX";
 const jsonHelp = "print JSON, with the offset and digest at which each stream ends";
@@ -67,6 +76,8 @@ export function addBackup(program: Command, ended: Ended): void {
     .addOption(new Option("--cluster <id>", "take the newest backup of this cluster").conflicts("backup"))
     .option("--streams <patterns>", "take only these streams, such as 'orders/*,prices'", parsePatterns)
     .option("--exclude <patterns>", "leave out these streams", parsePatterns)
+    .addOption(savePlanOption().conflicts("salvage"))
+    .addOption(planOption("restore the plan's backup").conflicts(["backup", "cluster", "check", "salvage"]))
     .option("--accept-loss", "if the backup is damaged, restore the rest; --check shows what is lost")
     .addOption(
       new Option("--part <part>", "which intact part a damaged stream keeps")
@@ -104,6 +115,7 @@ export function addBackup(program: Command, ended: Ended): void {
     )
     .option("--json", jsonHelp)
     .action(async (place, folder, options) => {
+      if (options.savePlan !== undefined) return await (await import("./check.ts")).checkBackup(place, options);
       if ((folder === undefined) !== (options.check === true || options.salvage === true)) {
         throw new CommandError("Give either the data folder to restore to, or --check or --salvage.", exitCodes.usage);
       }

@@ -18,6 +18,7 @@ import { consumersName } from "../../model/stream-name.ts";
 import type { StoredPolicy } from "../../wire/catalogue.ts";
 import { notice } from "../common/notice.ts";
 import { printResult } from "../common/output.ts";
+import { readPlan } from "../common/plan-file.ts";
 import { withDiskHints } from "../offline/verify.ts";
 import type { CheckOptions } from "./check.ts";
 import { jsonOf } from "./manifest-json.ts";
@@ -45,11 +46,12 @@ const purgeHint =
 
 export async function restore(place: string, dataFolder: string, options: RestoreOptions): Promise<void> {
   const store = openStore(place);
-  const chosen = await chooseBackup(store, options, notice);
+  const plan = options.plan === undefined ? undefined : readPlan(options.plan, "restore");
+  const chosen = await chooseBackup(store, plan ? { ...options, backup: plan.subject } : options, notice);
   const archive = await findArchive(store, chosen, options.archive, openStore);
   const manifest = { ...chosen, archiveId: chosen.archiveId ?? archive?.archiveId };
   const { nodeId, part, acceptLoss = false, retention, lifetimes } = options;
-  const source = { store, manifest, part, acceptLoss, retention, lifetimes, notify: notice };
+  const source = { store, manifest, part, acceptLoss, planned: plan?.losses, retention, lifetimes, notify: notice };
   const {
     manifest: restored,
     facts: { policy, archiveId },
@@ -88,7 +90,11 @@ export async function restore(place: string, dataFolder: string, options: Restor
     erasureHint,
     purgeHint,
   ];
-  await printResult(options, facts, [...lines, ...hints].join("\n"));
+  await printResult(
+    options,
+    facts,
+    [...lines, ...hints, 'Next: start the node, and run "tailrace cluster status"'].join("\n"),
+  );
   for (const hint of options.json ? hints : []) notice(`${hint}.`);
 }
 

@@ -5,7 +5,16 @@
 
 import { type Command, Option } from "commander";
 import { CommandError, exitCodes } from "../common/exit.ts";
-import { type Addresses, type Ended, exitCodeHelp, parseName, parseOffset, serverOption } from "../common/options.ts";
+import {
+  type Addresses,
+  type Ended,
+  exitCodeHelp,
+  parseName,
+  parseOffset,
+  planOption,
+  savePlanOption,
+  serverOption,
+} from "../common/options.ts";
 import type { VerifyReceiptsOptions } from "../receipts/verify-receipts.ts";
 import type { InspectOptions } from "./inspect.ts";
 import type { RepairFlags } from "./repair.ts";
@@ -78,7 +87,7 @@ export function addRepair(program: Command, ended: Ended): void {
         "Shows what a repair of a stopped node's data folder would keep and what it would lose. Without a flag it changes " +
           "nothing.",
         "",
-        "With --accept-loss it repairs the folder. Segment files with wrong names, as after a restore, are renamed first, " +
+        "With --plan or --accept-loss it repairs the folder. Segment files with wrong names, as after a restore, are renamed first, " +
           "which loses nothing. A corrupt stream keeps everything before the corruption, and accepts appends " +
           "again. The rest is moved to aside/ in the folder, and nothing is deleted. A corrupt journal is rebuilt, and the " +
           "folder then gets a new disk id. An interrupted repair can be run again. Copy the folder before you repair it. " +
@@ -86,6 +95,8 @@ export function addRepair(program: Command, ended: Ended): void {
       ].join("\n"),
     )
     .argument("<folder>", "the data folder")
+    .addOption(savePlanOption().conflicts(["newDiskId", "keepDiskId"]))
+    .addOption(planOption("repair the folder").conflicts(["newDiskId", "keepDiskId", "dryRun"]))
     .option("--accept-loss", "repair the folder, and accept any loss that a run without this flag lists")
     .option(
       "--new-disk-id",
@@ -114,7 +125,8 @@ Examples:
   tailrace repair /var/lib/tailrace
   tailrace repair /var/lib/tailrace --accept-loss
   cp -a /var/lib/tailrace /tmp/second && tailrace repair /tmp/second --new-disk-id --node-id second
-  tailrace repair /var/lib/tailrace --alone --dry-run
+  tailrace repair /var/lib/tailrace --alone --save-plan plan.json
+  tailrace repair /var/lib/tailrace --alone --plan plan.json
 ${exitCodeHelp}`,
     )
     .action(async (folder: string, options: RepairFlags) => {

@@ -4,6 +4,7 @@
  */
 
 import * as path from "node:path";
+import { shellWord } from "../../base/shell-word.ts";
 import { systemClock } from "../../host/clock.ts";
 import { systemHash } from "../../host/hash.ts";
 import { systemHost } from "../../host/host.ts";
@@ -13,18 +14,18 @@ import { checkFolder } from "../../offline/check/folder-check.ts";
 import { changingFolder, noDataFolder, readingFolder } from "../../offline/check/open-folder.ts";
 import { copyLines, copyRecordOf, keepDiskId } from "../../offline/copied-folder.ts";
 import { type Print, planFor, type RepairOptions, repairOn } from "../../offline/repair.ts";
+import { lossPlanOf } from "../../offline/repair-losses.ts";
 import { isNeeded, losesNothing, planLines } from "../../offline/repair-plan.ts";
 import { corruptionsIn, findingLines, isCorrupt, jsonOfCheck } from "../../offline/report.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
-import { printResult, standardOutput } from "../common/output.ts";
+import { type PlanOptions, printPreview, readPlan, savePlan } from "../common/plan-file.ts";
 import { withDiskHints } from "./verify.ts";
 
-export interface RepairFlags extends RepairOptions {
+export interface RepairFlags extends RepairOptions, PlanOptions {
   /** Only show the plan, even with `alone` or `newDiskId`. */
   readonly dryRun?: boolean;
   /** Make this folder the original, even though it is marked as a copy of another node's folder. */
   readonly keepDiskId?: boolean;
-  readonly json?: boolean;
 }
 
 /** Receives the command's output. */
@@ -32,12 +33,13 @@ interface Report {
   readonly print: Print;
   /** The result of the check that the plan is based on, in the format of `verify --json`. */
   check?: object;
+  hasPlan?: boolean;
 }
 
-/** Runs the command. Resolves with the exit code, which is 0 if the folder needs no further repair. */
+/** Runs the command. Resolves with the exit code, which is 0 if the folder needs no further repair, or a plan was saved. */
 export async function repairFolder(folder: string, options: RepairFlags): Promise<number> {
   if (!options.json)
-    return await run(folder, options, { print: (lines) => standardOutput().write(`${lines.join("\n")}\n`) });
+    return await run(folder, options, { print: (lines) => printPreview(options, [], lines.join("\n")) });
   const lines: string[] = [];
   const report: Report = {
     print: async (more) => {
@@ -52,11 +54,11 @@ export async function repairFolder(folder: string, options: RepairFlags): Promis
     // A failed repair may have made changes, so its report is printed, too.
     const facts = {
       folder: path.resolve(folder),
-      needsRepair: exitCode !== exitCodes.ok,
+      needsRepair: exitCode !== exitCodes.ok || report.hasPlan === true,
       check: report.check,
       report: lines,
     };
-    if (lines.length > 0) await printResult(options, facts, "");
+    if (lines.length > 0) await printPreview(options, [facts], lines.join("\n"));
   }
 }
 
@@ -71,11 +73,14 @@ async function run(folder: string, options: RepairFlags, report: Report): Promis
       }
       return (await keepDiskId(systemHost, folder, options, report.print)) ? exitCodes.ok : exitCodes.failed;
     }
-    const changesFolder = !options.dryRun && (options.acceptLoss || options.newDiskId || options.alone);
-    if (!changesFolder) return await showPlan(folder, options, report);
+    const saved =
+      options.plan === undefined ? undefined : readPlan(options.plan, options.alone ? "repair --alone" : "repair");
+    const isDryRun = options.dryRun || options.savePlan !== undefined;
+    if (isDryRun || !(saved || options.acceptLoss || options.newDiskId || options.alone))
+      return await showPlan(folder, options, report);
     const absolute = path.resolve(folder);
     if (!(await nodeDisk().list(absolute))?.includes("id")) throw noDataFolder(absolute);
-    await changingFolder(systemHost, absolute, (host) => repairOn(host, absolute, options, report.print));
+    await changingFolder(systemHost, absolute, (host) => repairOn(host, absolute, { ...options, saved }, report.print));
     return exitCodes.ok;
   });
 }
@@ -86,7 +91,7 @@ async function showPlan(folder: string, options: RepairFlags, report: Report): P
   const beginMs = systemClock.monotonicMs();
   return await readingFolder(folder, async (read) => {
     if (await isExchangeOpen(nodeDisk(), read.path)) {
-      await print(["a repair of this folder was interrupted. Run it again with --accept-loss"]);
+      await print(["a repair of this folder was interrupted. Run it again with --accept-loss, or with its --plan"]);
       return exitCodes.failed;
     }
     return await checkFolder(read, { hash: systemHash, alone: options.alone }, async (checked) => {
@@ -99,6 +104,13 @@ async function showPlan(folder: string, options: RepairFlags, report: Report): P
       }
       const isIntact = (options.alone || options.newDiskId) && !isCorrupt(checked);
       const flags = [...(isIntact ? [] : ["with --accept-loss"]), ...(options.dryRun ? ["without --dry-run"] : [])];
+      const losses = lossPlanOf(plan);
+      const file = options.savePlan === undefined ? undefined : await savePlan(options.savePlan, losses);
+      report.hasPlan = file !== undefined;
+      const next =
+        file === undefined
+          ? `the command again ${flags.join(" and ")}`
+          : `"tailrace ${losses.command} ${shellWord(folder)} --plan ${shellWord(file)}"`;
       await print([
         ...corruptionsIn(checked).flatMap((finding) => findingLines(checked, finding)),
         "",
@@ -106,9 +118,9 @@ async function showPlan(folder: string, options: RepairFlags, report: Report): P
         ...planLines(plan).map((line) => `  ${line}`),
         "",
         ...(losesNothing(plan) ? ["The repair loses nothing."] : []),
-        `Nothing was changed. Back up the folder, then run the command again ${flags.join(" and ")}`,
+        `Nothing was changed. Back up the folder, then run ${next}`,
       ]);
-      return isIntact ? exitCodes.ok : exitCodes.failed;
+      return isIntact || file !== undefined ? exitCodes.ok : exitCodes.failed;
     });
   });
 }

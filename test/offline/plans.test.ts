@@ -1,0 +1,34 @@
+/** `repair --plan` loses no more than `--save-plan` has listed. */
+import assert from "node:assert/strict";
+import * as fs from "node:fs";
+import * as path from "node:path";
+import { test } from "node:test";
+import { run, runOk } from "../support/backups.ts";
+import { copied, fingerprint, place, segmentsOf, stoppedFolder } from "./folders.ts";
+
+test("a repair is bound to its plan's folder, flags and losses", { timeout: 120_000 }, async () => {
+  const { data, large } = await stoppedFolder("SIGTERM");
+  const file = `${place()}.json`;
+  const lose = (folder: string, segment: number) =>
+    fs.rmSync(path.join(folder, segmentsOf(folder, large)[segment] ?? ""));
+  const rejection = async (folder: string, ...flags: string[]) => {
+    const before = fingerprint(folder);
+    const { code, stderr } = await run("", ["repair", folder, "--plan", file, ...flags]);
+    assert.deepEqual([code === 0, fingerprint(folder)], [false, before]);
+    return stderr;
+  };
+  lose(data, 2);
+  assert.match(await runOk("", ["repair", data, "--save-plan", file]), /run "tailrace repair \S+ --plan \S+"\n$/);
+  assert.deepEqual(JSON.parse(fs.readFileSync(file, "utf8")).losses, [{ id: large, stream: "large", from: 8 }]);
+
+  const worse = copied(data);
+  lose(worse, 1);
+  assert.match(await rejection(worse), /the plan doesn't list: records from offset 4 on of "large"/);
+  await runOk("", ["repair", worse, "--new-disk-id", "--accept-loss"]);
+  assert.match(await rejection(data, "--alone"), /is a plan for "tailrace repair", not for "tailrace repair --alone"/);
+  assert.match(await runOk("", ["repair", data, "--plan", file]), /repaired: .*\nNext: start the node/);
+  assert.match(await runOk("", ["repair", data, "--plan", file]), /nothing to repair/);
+
+  await runOk("", ["repair", data, "--alone", "--save-plan", file]);
+  assert.match(await rejection(worse, "--alone"), /the plan is for another data folder/);
+});

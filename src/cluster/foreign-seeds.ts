@@ -27,7 +27,11 @@ export function foreignSeedsWords(
   return {
     why: `${why}. This node is the only voter of its cluster, and accepts no appends or other changes meanwhile`,
     todo:
-      "If a backup was restored on several nodes, keep the one with the newest records, and start the others with empty data folders. " +
-      "Keep their old folders, which may have other records. Otherwise, correct --seeds",
+      `If this node was repaired or restored, stop ${seeds
+        .map(({ node }) => node)
+        .sort()
+        .join(", ")}, move their data folders away, and start them with empty ones. ` +
+      "If a backup was restored on several nodes, keep the one with the newest records instead. " +
+      "Keep the old folders, which may have other records. Otherwise, correct --seeds",
   };
 }

@@ -18,7 +18,7 @@ import type { Stream } from "../stream/types.ts";
 import { type MemoryOptions, PushMemory } from "./memory.ts";
 import type { Owners } from "./owners.ts";
 import { Sender, type SubscriptionReport } from "./sender.ts";
-import { blockedNotices } from "./status.ts";
+import { pushNotices } from "./status.ts";
 import { Subscriptions } from "./subscriptions.ts";
 import type { SenderContext } from "./types.ts";
 
@@ -105,7 +105,7 @@ export class Push {
   }
 
   notices(): readonly Notice[] {
-    this.#notices ??= blockedNotices(this.reports().map(({ status }) => status));
+    this.#notices ??= pushNotices(this.reports().map(({ status }) => status));
     return this.#notices;
   }
 

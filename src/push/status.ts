@@ -66,13 +66,26 @@ export function statusOf(dispatcher: Dispatcher, context: SenderContext): Subscr
 }
 
 /** For `cluster status`. It leaves the reasons out, because they name streams that an observer may not see. */
-export function blockedNotices(statuses: readonly SubscriptionMessage[]): Notice[] {
-  const names = statuses.filter(({ state }) => state === SubscriptionState.BLOCKED).map(({ name }) => name);
+export function pushNotices(statuses: readonly SubscriptionMessage[]): Notice[] {
+  const blocked = statuses.filter(({ state }) => state === SubscriptionState.BLOCKED);
+  const restored = statuses.filter(({ reason }) => reason === pausedByRestore);
+  const resumeHint = 'Once the old cluster is stopped, run "tailrace push resume NAME"';
+  return [
+    ...noticeOf(blocked, "blocked", { kind: "push_blocked", todo: 'Run "tailrace push ls" to see why' }),
+    ...noticeOf(restored, "paused after a repair or a restore", { kind: "push_restored", todo: resumeHint }),
+  ];
+}
+
+function noticeOf(
+  statuses: readonly SubscriptionMessage[],
+  state: string,
+  rest: Pick<Notice, "kind" | "todo">,
+): Notice[] {
+  const names = statuses.map(({ name }) => name);
   if (names.length === 0) return [];
   const subject = names.length === 1 ? "1 subscription is" : `${names.length} subscriptions are`;
   const more = names.length > namedMax ? ` and ${names.length - namedMax} more` : "";
-  const what = `${subject} blocked: ${names.slice(0, namedMax).join(", ")}${more}`;
-  return [{ kind: "push_blocked", severity: "warning", what, todo: 'Run "tailrace push ls" to see why' }];
+  return [{ ...rest, severity: "warning", what: `${subject} ${state}: ${names.slice(0, namedMax).join(", ")}${more}` }];
 }
 
 interface Totals {

@@ -48,7 +48,10 @@ test("status explains new disks on a majority, a wrong option, and a removed nod
     await Promise.all([b, c].map(replaceDisk));
     for (const asked of [a, b]) {
       const status = await statusWith(asked, /no majority: .* b \(runs on a new disk\), c \(runs on a new disk\)/);
-      assert.match(status, /Start b, c with the earlier data.*--alone" on the most complete one \(still intact: a\)/);
+      assert.match(
+        status,
+        /Start b, c with the earlier data.*--alone --save-plan plan.json" on the most complete one \(still intact: a\)/,
+      );
       assert.doesNotMatch(status, /peer port|cluster recover/);
       assert.match(status, /^b .* \(new disk\) +\d+ +unknown /m);
     }

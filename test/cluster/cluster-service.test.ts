@@ -104,10 +104,9 @@ describe("a cluster of three voters, an observer, and a node that joins later", 
     assert.equal(code, 0);
     assert.match(lines[0] ?? "", /^cluster [0-9a-f]{32}, 4 nodes, 3 voters, leader n[123], 9 streams$/);
     assert.deepEqual(
-      lines.slice(3, lines.indexOf("", 3)).map((line) => line.split(/ +/)[0]),
+      lines.slice(3).map((line) => line.split(/ +/)[0]),
       ["ID", "n1", "n2", "n3", "o1"],
     );
-    assert.match(lines.at(-1) ?? "", /^downgrade to 0\.1\.0: not possible, because the cluster was founded or /);
   });
 
   test("leadership is spread evenly over the nodes that hold the streams", { timeout }, async () => {

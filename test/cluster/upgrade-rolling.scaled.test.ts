@@ -47,7 +47,11 @@ for (const commit of isLong ? [thirdReleasedCommit, fourthReleasedCommit] : [fou
     await change(last, cliCommand);
     await untilPrints(first, ["cluster", "status"], /nothing is wrong\n[\s\S]*run "tailrace cluster finalize"/);
     await untilPrints(last, finalize, /rules out a downgrade/);
-    await untilPrints(first, ["cluster", "status"], new RegExp(`^downgrade to ${commit}: not possible`, "m"));
+    await untilPrints(
+      first,
+      ["cluster", "status", "--json"],
+      /"isFinalized":true,"downgrade":\{[^}]*"isPossible":false/,
+    );
     await progress();
     await assertAllStored(writers, cluster.urls);
 
@@ -106,9 +110,8 @@ if (isLong) {
       await untilPrints(cluster.node(0), ["streams", "create", name, "--replication-factor", "1"], /created/);
     }
     await cluster.node(2).end("SIGKILL");
-    await untilPrints(cluster.node(0), ["cluster", "recover", "n2", "--accept-loss"], /accepts appends/);
-    const blocked =
-      /downgrade to 0\.1\.0: not possible, because disks were declared lost by cluster recover, and a stream was repaired/;
+    await untilPrints(cluster.node(0), ["cluster", "recover", "n2", "--accept-loss"], / recovered$/m);
+    const blocked = /downgrade to any release: not possible, because a stream was repaired/;
     await untilPrints(cluster.node(1), ["cluster", "status"], blocked);
     await assert.rejects(restart(cluster.node(2), cliCommand), /was declared lost/);
   });

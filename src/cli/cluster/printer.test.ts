@@ -53,10 +53,12 @@ test("the status names, for each release, the features that rule out a downgrade
   assert.deepEqual(downgradeLines(undefined), []);
   assert.deepEqual(downgradeLines([]), ["downgrade to 0.1.0: possible"]);
   assert.deepEqual(downgradeLines(["policy"]), ["downgrade to 0.1.0: not possible, because an access policy was set"]);
-  assert.deepEqual(downgradeLines(["policy", "view", "later"]), [
-    'downgrade to 5ff75ab: not possible, because the feature "later" was used',
-    'downgrade to 6d80f5e: not possible, because the feature "later" was used',
-    'downgrade to 1e7a800: not possible, because the operation "view" was granted, and the feature "later" was used',
-    'downgrade to 0.1.0: not possible, because an access policy was set, and the operation "view" was granted, and the feature "later" was used',
+  assert.deepEqual(downgradeLines(["policy", "view"]), [
+    'downgrade to 1e7a800: not possible, because the operation "view" was granted',
+    'downgrade to 0.1.0: not possible, because an access policy was set, and the operation "view" was granted',
   ]);
+  assert.deepEqual(downgradeLines(["policy", "later"]), [
+    'downgrade to any release: not possible, because the feature "later" was used',
+  ]);
+  assert.deepEqual(downgradeLines(["level_1", "level_2"]), []);
 });

@@ -52,7 +52,7 @@ export function statusText(overview: Overview, nowMs: number): string {
   const lines = [head, ...(findingLines.length === 0 ? ["nothing is wrong"] : findingLines), "", table];
   const isStandalone = servers.every(({ peerAddress }) => peerAddress === "");
   if (isFinalized(overview) === false && !isStandalone) lines.push("", finalizeReminder);
-  if (cluster.downgrade) lines.push("", ...downgradeLines(cluster.downgrade));
+  if (cluster.downgrade && !isFinalized(overview)) lines.push("", ...downgradeLines(cluster.downgrade));
   return lines.map((line) => `${line}\n`).join("");
 }
 
@@ -114,12 +114,14 @@ const laterReleases = [
   { version: "1e7a800", reads: secondReads },
 ];
 
-/** Has a line for a later release only if a downgrade to it is not possible. */
+/** Has a line for a later release only if a downgrade to it is not possible, and one line if that is true of all. */
 function downgradeLines(downgrade: Downgrade): readonly string[] {
   const later = laterReleases.flatMap(({ version, reads }) => {
     const blockedBy = downgrade.blockedBy.filter((name) => !reads.includes(name));
     return blockedBy.length === 0 ? [] : { ...downgrade, version, blockedBy };
   });
+  const [newest] = later;
+  if (newest && later.length === laterReleases.length) return [downgradeWords({ ...newest, version: "any release" })];
   return [...later, downgrade].map(downgradeWords);
 }
 

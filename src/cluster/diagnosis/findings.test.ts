@@ -53,7 +53,7 @@ const timedOut = (id: string) =>
   `warning: Node ${id} does not answer at http://${id}:8400: timed out | Check again in a few seconds. If this persists, ` +
   "set its --advertise-api to a URL that works from here. The streams that it leads were not checked";
 const orRepair =
-  'Only if a majority of the disks is permanently lost, stop all nodes, copy their folders, and run "tailrace repair DIR --alone" on the most ' +
+  'Only if a majority of the disks is permanently lost, stop all nodes, copy their folders, and run "tailrace repair DIR --alone --save-plan plan.json" on the most ' +
   'complete one (still intact: a). Records that this folder lacks are lost: see "A majority is lost" in docs/reference/cluster-recovery.md';
 const startOrRepair = (nodes: string) => `Start ${nodes} with the same data, and nothing is lost. ${orRepair}`;
 const orRecover = (nodes: string) =>

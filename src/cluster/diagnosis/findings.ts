@@ -170,7 +170,7 @@ function noMajority(overview: Overview, nowMs: number): Finding {
   const survivors = intact.length > 0 ? ` (still intact: ${listed(intact)})` : "";
   return problem(
     `The cluster has no majority: ${intact.length} of ${voters.length} voters ${up}, and ${needed} ${needed === 1 ? "is" : "are"} needed. Missing: ${which.join(", ")}`,
-    `${start}. Only if a majority of the disks is permanently lost, stop all nodes, copy their folders, and run "tailrace repair DIR --alone" ` +
+    `${start}. Only if a majority of the disks is permanently lost, stop all nodes, copy their folders, and run "tailrace repair DIR --alone --save-plan plan.json" ` +
       `on the most complete one${survivors}. Records that this folder lacks are lost: see "A majority is lost" in docs/reference/cluster-recovery.md`,
   );
 }
@@ -240,8 +240,8 @@ function leaderless(overview: Overview): Finding[] {
   const replaced = awaitsVoter ? [] : onNewDisks;
   // Any removed node that is down may hold a stream's only copy: no other node knows which streams it still holds.
   const mayBeElsewhere = down.length + replaced.length === 0 || blocked.some((one) => mayHaveMoved(overview, one));
-  const removed = overview.servers.flatMap(({ id, role, isVoter }) =>
-    mayBeElsewhere && role === ServerRole.VOTER && !isVoter && !isRunning(overview, id) && !holders.has(id) ? id : [],
+  const removed = overview.servers.flatMap((server) =>
+    mayBeElsewhere && mayHaveVoted(server) && !isUp(overview, server) && !holders.has(server.id) ? server.id : [],
   );
   const causes = [
     {
@@ -282,6 +282,11 @@ function leaderless(overview: Overview): Finding[] {
     "Check again in a few seconds. If this persists, the nodes that have these streams can't reach each other, or their copies are corrupt " +
     'or were repaired: "tailrace cluster recover" lists those streams, and changes nothing';
   return [problem(what, hasMajority(overview) ? todo : majorityFirst)];
+}
+
+/** A node whose disk a recovery has excluded has left, and no longer counts as removed. */
+function mayHaveVoted({ role, isVoter, isRemoved, state }: Server): boolean {
+  return role === ServerRole.VOTER && !isVoter && (isRemoved || state !== ServerState.LEFT);
 }
 
 /** Whether no running voter confirms that the stream is where it was placed. */
@@ -417,7 +422,7 @@ function streamCount({ cluster: { streams, streamsMax } }: Overview): Finding[] 
 }
 
 function voterCount(overview: Overview): Finding[] {
-  const { voters, votersWanted } = overview.cluster;
+  const { voters, votersWanted, downgrade } = overview.cluster;
   if (!hasLeader(overview)) return [];
   const spare = spareServers(overview);
   const [next] = spare;
@@ -430,8 +435,15 @@ function voterCount(overview: Overview): Finding[] {
     const remove = voters.length === 2 ? "" : ', or remove a voter with "tailrace cluster remove"';
     return [warning(what, `${add}${remove}`)];
   }
-  if (next === undefined || voters.length >= votersWanted) return [];
-  const what = `The cluster has ${voters.length} of ${votersWanted} voters. Not a voter yet: ${listed(spare.map(({ id }) => id))}`;
+  if (voters.length >= votersWanted) return [];
+  const few = `The cluster has ${voters.length} of ${votersWanted} voters`;
+  if (next === undefined) {
+    // Without an earlier loss, the cluster's size is the operator's choice.
+    if (!downgrade?.blockedBy.includes("branches")) return [];
+    const todo = `Start the other nodes with empty data folders, and with this cluster's nodes in --seeds. To stay at this size, set --voters-wanted ${voters.length}`;
+    return [warning(`${few} after a repair, a restore or a recovery`, todo)];
+  }
+  const what = `${few}. Not a voter yet: ${listed(spare.map(({ id }) => id))}`;
   return [warning(what, "Wait until that node has caught up. If this persists, see its log")];
 }
 

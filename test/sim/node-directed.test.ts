@@ -7,12 +7,14 @@ import { LogSource } from "../../src/backup/log-source.ts";
 import { present } from "../../src/base/assert.ts";
 import { text } from "../../src/client/index.ts";
 import { findingsOf } from "../../src/cluster/diagnosis/findings.ts";
+import { assemble } from "../../src/cluster/diagnosis/overview.ts";
+import { planOf, requestFor } from "../../src/cluster/diagnosis/recovery.ts";
+import type { LossPlan } from "../../src/model/loss-plan.ts";
 import type { NodeOptions } from "../../src/node/options.ts";
 import { appAddress, archive, type Shape } from "../../src/sim/node/cluster.ts";
 import { filesOf } from "../../src/sim/node/damage.ts";
 import { copiesOn } from "../../src/sim/node/folders.ts";
 import { incidents, swapDisks } from "../../src/sim/node/incidents.ts";
-import { lossBeyondPreview } from "../../src/sim/node/ledger.ts";
 import type { Machine } from "../../src/sim/node/machine.ts";
 import { openStage, type Stage } from "../../src/sim/node/run.ts";
 import { simulate } from "../../src/sim/node/simulation.ts";
@@ -21,12 +23,10 @@ import { World } from "../../src/sim/node/world.ts";
 /** So large that each record goes to a segment. */
 const large = { paddingMin: 20_000, paddingMax: 20_000 };
 
-/** @param failure The start of the message with which the run must fail. */
 function directed(
   name: string,
   { options, ...shape }: Partial<Shape> & { options?: Partial<NodeOptions> },
   steps: (stage: Stage) => Promise<void>,
-  failure?: string,
 ): void {
   test(name, { timeout: 120_000 }, async () => {
     const world = new World(1);
@@ -36,8 +36,7 @@ function directed(
       await steps(stage);
       await stage.finish();
     });
-    if (failure === undefined) assert.ifError(world.failure);
-    else assert.equal(world.failure?.message.split("\n", 1)[0], failure);
+    assert.ifError(world.failure);
   });
 }
 
@@ -324,32 +323,105 @@ directed(
   },
 );
 
-// `--accept-loss` isn't bound to the preview. Only its answer shows a larger loss, and that answer can be lost.
+directed("a recovery loses no more than its plan has listed", { voters: 3 }, async (stage) => {
+  const { app, operator, scene } = stage;
+  const { cluster, world } = scene;
+  const { commands } = operator;
+  const shorten = async (share: number) => {
+    for (const machine of cluster.running) {
+      await corrupt(stage, machine, "s", share);
+      await commands.repair(machine);
+    }
+    for (const machine of cluster.members) machine.switchOn();
+    await world.sleep(8_000);
+  };
+  app.feed("s", { count: 10, ...large });
+  await Promise.all(scene.loops);
+  await shorten(0.8);
+  const plan = await planFor(stage, []);
+  await shorten(0.5);
+  await assert.rejects(app.client.services.cluster.recoverStreams(requestFor(plan)), /the plan doesn't list/);
+});
+
+async function planFor({ operator }: Stage, named: string[]): Promise<LossPlan> {
+  return present(
+    planOf(present(await operator.commands.preview(named), "the preview succeeds"), named),
+    "all are named",
+  );
+}
+
+/** Gives up a node whose host has lost its power. Its disk stays as it is. */
+async function giveUp(stage: Stage, machine: Machine): Promise<void> {
+  const { operator, scene } = stage;
+  machine.isOn = false;
+  machine.cutPower();
+  operator.lost.add(machine.nodeId);
+  await scene.world.sleep(15_000);
+  assert.ok(await operator.commands.recover(await planFor(stage, [machine.nodeId])));
+}
+
+directed("an excluded folder stays out, even with an unreadable catalogue", { spares: 2 }, async (stage) => {
+  const { app, operator, scene } = stage;
+  // A founder would remember its cluster without the catalogue.
+  while (scene.cluster.voters < 3) await incidents.grow({ ...scene, operator, random: app.random }, "voter");
+  const machine = scene.cluster.machineOf("c");
+  app.feed("s", { count: 3 });
+  await Promise.all(scene.loops);
+  await machine.switchOff();
+  await giveUp(stage, machine);
+  for (const isCorrupt of [false, true]) {
+    if (isCorrupt) await corrupt(stage, machine, "_meta", 0);
+    machine.switchOn();
+    await scene.world.sleep(5_000);
+    assert.match(machine.rejection?.message ?? "", /was declared lost/);
+  }
+  await machine.switchOff();
+  operator.wipe(machine);
+  machine.switchOn();
+  await scene.world.sleep(10_000);
+  assert.deepEqual((await operator.cure()).cluster.voters, ["a", "b", "c"]);
+});
+
 directed(
-  "expected to fail: a recovery loses no more than its preview has shown",
-  { voters: 3 },
-  async (stage) => {
-    const { app, operator, scene } = stage;
-    const { cluster, world } = scene;
-    const { commands } = operator;
-    const shorten = async (share: number) => {
-      for (const machine of cluster.running) {
-        await corrupt(stage, machine, "s", share);
-        await commands.repair(machine);
-      }
-      for (const machine of cluster.members) machine.switchOn();
-      await world.sleep(8_000);
-    };
-    app.feed("s", { count: 10, ...large });
-    await Promise.all(scene.loops);
-    await shorten(0.8);
-    const previewed = present(await commands.preview([]), "the preview succeeds");
-    await shorten(0.5);
-    const recovery = commands.recover([], previewed);
-    await world.sleep(100);
-    while (await Promise.race([recovery, world.sleep(10).then(() => true)]))
-      cluster.network.reset(appAddress, app.random);
-    await world.sleep(5_000);
+  "the status leads from a repaired folder to a whole cluster, although the others were restarted empty",
+  {
+    voters: 3,
+    options: { push: { keyFile: "/push.key", allow: [appAddress] } },
   },
-  lossBeyondPreview,
+  async ({ app, operator, scene }) => {
+    const { cluster, world } = scene;
+    const [survivor, ...others] = cluster.running;
+    const statusWith = async (pattern: RegExp) => {
+      await world.sleep(12_000);
+      const response = await cluster.through(survivor?.url ?? "", ({ services }) => services.cluster.getServers({}));
+      const overview = assemble([response], []);
+      assert.match(JSON.stringify(findingsOf(overview, Date.now())), pattern);
+    };
+    app.feed("s", { count: 3 });
+    await app.client.services.push.setSubscription({
+      name: "hook",
+      streams: "none",
+      url: `http://${appAddress}:9000/`,
+    });
+    await Promise.all(scene.loops);
+    await Promise.all(others.map((machine) => machine.switchOff()));
+    for (const machine of others) {
+      operator.wipe(machine);
+      machine.switchOn();
+    }
+    await world.sleep(3_000);
+    await survivor?.switchOff();
+    await operator.commands.repair(present(survivor, "a node is left"), { alone: true });
+    survivor?.switchOn();
+    await statusWith(/stop b, c, move their data folders away/);
+    await Promise.all(others.map((machine) => machine.switchOff()));
+    await statusWith(/1 of 3 voters after a repair.*1 subscription is paused after a repair or a restore: hook/);
+    for (const machine of others) {
+      operator.wipe(machine);
+      machine.switchOn();
+    }
+    await app.client.services.push.resumeSubscription({ name: "hook" });
+    await world.sleep(5_000);
+    assert.deepEqual((await operator.cure()).cluster.voters, ["a", "b", "c"]);
+  },
 );

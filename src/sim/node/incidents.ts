@@ -21,7 +21,7 @@ interface Incident extends Scene {
 
 const firstScrubMs = 7_000;
 
-export const incidents = { wipe, corrupt, grow, shrink, migrate, swap, copy, snapshot, oldDisk, disaster };
+export const incidents = { wipe, corrupt, grow, shrink, migrate, swap, copy, snapshot, oldDisk, foundAgain, disaster };
 
 export type IncidentKind = keyof typeof incidents;
 
@@ -258,6 +258,40 @@ async function oldDisk(incident: Incident): Promise<void> {
   operator.wipe(machine);
   machine.switchOn();
   await withoutFaults(incident, () => replaceDisk(incident, machine, image, "its old disk"));
+}
+
+/** Hosts vanish, and a recovery gives them up. Then their disks return, or an earlier snapshot of another node's. */
+async function foundAgain(incident: Incident): Promise<void> {
+  const { cluster, operator, random, world } = incident;
+  const voters = random.shuffled((await operator.cure()).cluster.voters).map((id) => cluster.machineOf(id));
+  const victims = voters.splice(0, Math.floor((voters.length - 1) / 2));
+  const [survivor] = voters;
+  if (victims.length === 0 || survivor === undefined) return;
+  const earlier = survivor.disk.image();
+  await lagSome(incident, voters);
+  const disks = victims.map((machine) => {
+    machine.isOn = false;
+    machine.cutPower();
+    const image = machine.disk.image();
+    operator.wipe(machine);
+    return image;
+  });
+  const { recoveries } = operator;
+  for (let tries = 0; tries < 5 && operator.recoveries === recoveries; tries++) {
+    await world.sleep(random.between(500, 4_000));
+    await operator.recover(victims.map(({ nodeId }) => nodeId));
+  }
+  if (operator.recoveries > recoveries && random.chance(0.3)) {
+    await startInAnyOrder(incident, victims);
+    await operator.cure();
+    await replaceDisk(incident, survivor, earlier, "a snapshot from before the recovery");
+    return world.count("a snapshot returned after a recovery");
+  }
+  world.tell(`the disks of ${namesOf(victims)} are found again`);
+  for (const [at, machine] of victims.entries()) machine.insertDisk(disks[at]);
+  await startInAnyOrder(incident, victims);
+  await world.sleep(3_000);
+  if (operator.recoveries > recoveries) world.count("an excluded disk returned");
 }
 
 /** All disks are lost, and the newest backup is restored. */

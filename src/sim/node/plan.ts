@@ -25,7 +25,7 @@ export interface Plan {
 /** Damage is the most frequent, because its cure has the most branches. */
 const incidentKinds = [
   ...["corrupt", "corrupt", "corrupt", "corrupt", "wipe", "wipe", "wipe"],
-  ...["grow", "shrink", "shrink", "swap", "copy", "snapshot", "oldDisk"],
+  ...["grow", "shrink", "shrink", "swap", "copy", "snapshot", "oldDisk", "foundAgain", "foundAgain"],
 ] as [IncidentKind, ...IncidentKind[]];
 
 /** A new workload changes only the plans that pick it. */

@@ -2,18 +2,22 @@
 import { text } from "../../../client/index.ts";
 import type { Workload } from "../app.ts";
 
+/** What a reader has read of a stream since its last failure. */
+interface Read {
+  readonly next: number;
+  readonly values: string;
+}
+
 export default {
   start(app) {
     const streams = ["live/1", "live/2"].map((name) => app.feed(name));
     const reader = app.cluster.connect(app.random);
-    /** The records that each reader has read since its last failure. */
-    const reads = [new Map<string, string[]>(), new Map<string, string[]>()] as const;
-    const note = (read: Map<string, string[]>, name: string, record: { offset: number; value: string }) => {
-      const values = read.get(name) ?? [];
-      if (record.offset !== values.length) {
-        throw new Error(`a tail skips or repeats a record\n  offset ${record.offset} after ${values.length} records`);
-      }
-      read.set(name, [...values, app.ledger.streams.get(name)?.saw(record.offset, record.value) ?? ""]);
+    const reads = [new Map<string, Read>(), new Map<string, Read>()] as const;
+    const note = (read: Map<string, Read>, name: string, { offset, value }: { offset: number; value: string }) => {
+      // A restore may keep only the last part of a stream. The final check compares the beginnings.
+      const { next, values } = read.get(name) ?? { next: app.ledger.catalogueLosses > 0 ? offset : 0, values: "" };
+      if (offset !== next) throw new Error(`a tail skips or repeats a record\n  offset ${offset} instead of ${next}`);
+      read.set(name, { next: next + 1, values: values + app.ledger.streams.get(name)?.saw(offset, value) });
     };
     for (const { name } of streams) {
       app.supervise(async () => {
@@ -33,8 +37,8 @@ export default {
     return () =>
       app.eventually("a tail differs from its stream", () => {
         for (const [at, read] of reads.entries()) {
-          const wrong = streams.find(({ name, final }) => read.get(name)?.join("") !== final.values.join(""));
-          const got = `${at === 0 ? "read" : "follow"}() got ${read.get(wrong?.name ?? "")?.join("")}`;
+          const wrong = streams.find(({ name, final }) => read.get(name)?.values !== final.values.join(""));
+          const got = `${at === 0 ? "read" : "follow"}() got ${read.get(wrong?.name ?? "")?.values}`;
           if (wrong) return `"${wrong.name}" is ${wrong.final.values.join("")}\n  ${got}`;
         }
         return undefined;

@@ -30,10 +30,7 @@ test("docs/guide/cluster.md: three nodes form a cluster", options, async () => {
   assert.match(run("reference/cluster.md", "tailrace cluster members"), /^a .*\nb .*\nc /m);
   await runWhenStable("reference/cluster.md", "tailrace cluster transfer", { NODE: "a" });
   assert.match(run("reference/cluster.md", "curl HOST/v1/cluster", { HOST: urlOf("b") }), /"c"/);
-  assert.match(
-    await runWhenStable("reference/upgrades.md", "tailrace cluster status"),
-    /downgrade to 0\.1\.0: not possible, .*\n$/,
-  );
+  assert.doesNotMatch(await runWhenStable("reference/upgrades.md", "tailrace cluster status"), /downgrade/);
   assert.match(run("reference/upgrades.md", "tailrace cluster finalize"), /rules out a downgrade/);
 });
 
@@ -138,11 +135,14 @@ test("docs/reference/cluster-recovery.md: replicas on lost disks are given up", 
 
   run("reference/runbook.md", "tailrace cluster recover", { NODE: "d" });
   run("reference/cluster.md", "tailrace cluster recover", { "[NODE...]": "d" });
-  assert.match(run("reference/cluster-recovery.md", "tailrace cluster recover d e"), /single-.*waiting for c/);
   // The cluster can't tell whether the removed node c took a stream with it.
-  shell.sh("tailrace cluster recover d e --accept-loss", [1]);
-  shell.sh("tailrace cluster recover c d e --accept-loss");
-  run("reference/cluster-recovery.md", "tailrace cluster recover d e --accept-loss");
+  const early = shell.sh(
+    shell.command("reference/cluster-recovery.md", "tailrace cluster recover d e --save-plan"),
+    [1],
+  );
+  assert.match(early, /single-.*waiting for c/);
+  assert.match(shell.sh(nextIn(early)), /run "tailrace cluster recover --plan plan\.json"/);
+  assert.match(run("reference/cluster-recovery.md", "tailrace cluster recover --plan"), /^single-.* recovered$/m);
   for (const stream of streams) shell.sh(`echo again | tailrace append ${stream}`);
 });
 
@@ -152,7 +152,6 @@ test(
   async () => {
     await loseDisks("b");
     assert.equal(await nodes.get("a")?.end("SIGTERM"), 0);
-    run("reference/cluster-recovery.md", "tailrace verify DIR", { DIR: "a" });
     assert.match(run("reference/cluster-recovery.md", "tailrace inspect DIR", { DIR: "a" }), /orders/);
     for (const command of ["verify", "repair"]) run("reference/runbook.md", `tailrace ${command} DIR`, { DIR: "a" });
     // The findings depend on the machine.
@@ -160,7 +159,9 @@ test(
       shell.sh(shell.command("reference/runbook.md", "tailrace doctor --data", { DIR: "a" }), [0, 1]),
       /data-folder/,
     );
-    run("reference/cluster-recovery.md", "tailrace repair DIR --alone", { DIR: "a" });
+    const planned = run("reference/cluster-recovery.md", "tailrace repair DIR --alone --save-plan", { DIR: "a" });
+    assert.equal(nextIn(planned), "tailrace repair --alone a --plan plan.json");
+    run("reference/cluster-recovery.md", "tailrace repair DIR --alone --plan", { DIR: "a" });
 
     const grow = (id: string, flags: string) => {
       const start = `tailrace serve --data /var/lib/tailrace --listen ${flags}`;
@@ -170,6 +171,7 @@ test(
     grow("a", first);
     await nodes.get("a")?.ready(urlOf("a"));
     shell.sh(`tailrace streams resume-retention --server ${urlOf("a")}`);
+    assert.match(shell.sh("tailrace cluster status"), /1 of 3 voters after a repair.*Start the other nodes/);
     grow("b", "10.0.0.2");
     grow("c", "10.0.0.3");
     await untilHealthy();
@@ -187,7 +189,7 @@ test("every tailrace command in the blocks of these pages has run", options, () 
     [],
   );
   // test/project/page-commands.test.ts runs these.
-  const isForStandalone = /recovery\.md tailrace (append|verify) |tracing\.md tailrace serve /;
+  const isForStandalone = /tracing\.md tailrace serve /;
   assert.deepEqual(
     shell
       .notRun(
@@ -207,6 +209,11 @@ function launch(id: string): void {
   const address = new URL(urlOf(id)).hostname;
   const own = { "/var/lib/tailrace": id, "--node-id a": `--node-id ${id} ${pushFlags}`, "10.0.0.1:": `${address}:` };
   nodes.set(id, shell.start("guide/cluster.md", "tailrace serve --data /var/lib/tailrace --node-id", own));
+}
+
+/** The last command that an output names. */
+function nextIn(output: string): string {
+  return [...output.matchAll(/run "(tailrace .*?)"/g)].at(-1)?.[1] ?? assert.fail(output);
 }
 
 async function loseDisks(...ids: readonly string[]): Promise<void> {

@@ -184,11 +184,11 @@ describe("the reference on a standalone node", () => {
   test("a stream is configured, and its receipt verified", options, () => {
     for (const verb of ["create", "set", "describe"]) run("reference/settings.md", `tailrace streams ${verb} orders`);
     shell.write("today.log", "one\n");
-    run("reference/cluster-recovery.md", "tailrace append orders");
-    run("reference/cluster-recovery.md", "tailrace verify orders", {
+    run("reference/data-folders.md", "tailrace append orders");
+    run("reference/data-folders.md", "tailrace verify orders", {
       "http://127.0.0.1:8400": shell.env["TAILRACE_SERVER"] ?? "",
     });
-    run("reference/cluster-recovery.md", "tailrace verify orders --receipt newest.json", {
+    run("reference/data-folders.md", "tailrace verify orders --receipt newest.json", {
       "newest.json": "receipts",
       "81000000": "0",
     });
@@ -196,9 +196,9 @@ describe("the reference on a standalone node", () => {
 
   test("its data folder is examined", options, async () => {
     assert.equal(await node.end("SIGTERM"), 0);
-    assert.match(run("reference/cluster-recovery.md", "tailrace inspect DIR", { DIR: "data" }), /orders/);
-    run("reference/cluster-recovery.md", "tailrace verify DIR", { DIR: "data" });
-    run("reference/cluster-recovery.md", "tailrace repair DIR", { DIR: "data" });
+    assert.match(run("reference/data-folders.md", "tailrace inspect DIR", { DIR: "data" }), /orders/);
+    run("reference/data-folders.md", "tailrace verify DIR", { DIR: "data" });
+    run("reference/data-folders.md", "tailrace repair DIR", { DIR: "data" });
   });
 
   test("a request with a traceparent reaches the collector", options, async () => {
@@ -217,12 +217,12 @@ describe("the reference on a standalone node", () => {
 
   test("every tailrace command in their blocks has run", options, () => {
     // test/cluster/page-commands.test.ts runs these.
-    const isForClusters = /recovery\.md tailrace cluster |tracing\.md tailrace debug /;
+    const isForClusters = /tracing\.md tailrace debug /;
     // test/cli/settings.test.ts compares the output of `config show`.
     const notRun = shell.notRun(
       "reference/production.md",
       "reference/settings.md",
-      "reference/cluster-recovery.md",
+      "reference/data-folders.md",
       "reference/tracing.md",
     );
     assert.deepEqual(

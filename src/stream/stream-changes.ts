@@ -245,14 +245,20 @@ export class StreamChanges {
     }
     if (replica.leadership.kind !== "here") return replica.requestLeader();
     if (!(await log.mayApplyRetention())) return;
+    const { settings } = log.machine.facts;
     const kept = await log.unlessDeleted(log.retention.kept(replica, nowMicros));
+    const recheck = () => {
+      // rule retention-by-latest-settings: a new leader may not know yet that a change in its log is committed
+      if (!log.machine.isLatest(settings)) throw new RejectedError("the settings have changed");
+    };
     switch (kept.what) {
       case "all":
         return;
       case "some":
+        recheck();
         return await this.#moveStart(replica, { logStart: Math.max(kept.offset, log.logStart), baseIndex: kept.index });
       case "nothing":
-        await this.#empty(replica, kept.end, kept.hasSnapshot);
+        await this.#empty(replica, kept.end, kept.hasSnapshot, recheck);
         log.retention.emptied(replica);
         return;
     }

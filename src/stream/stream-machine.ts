@@ -74,6 +74,11 @@ export class StreamMachine {
     return this.#latest;
   }
 
+  /** Whether the log has no later settings, committed or not. */
+  isLatest({ version }: VersionedSettings): boolean {
+    return version === this.#latest.settings.version;
+  }
+
   /** The settings that apply to the next append. */
   get settings(): VersionedSettings {
     return this.#latest.settings;

@@ -425,3 +425,30 @@ directed(
     assert.deepEqual((await operator.cure()).cluster.voters, ["a", "b", "c"]);
   },
 );
+
+directed(
+  "a new leader doesn't apply a retention that was lifted just before a crash",
+  {
+    voters: 3,
+    options: { retentionIntervalMs: 20 },
+  },
+  async ({ app, scene }) => {
+    const { cluster, world } = scene;
+    const { streams } = app.client.services;
+    app.feed("s", { count: 1, retentionAgeMs: 10_000 });
+    await Promise.all(scene.loops);
+    await world.sleep(9_000);
+    const leader = cluster.machineOf((await streams.getStream({ name: "s" })).stream?.replicas?.leader ?? "");
+    const lift = { name: "s", settings: { retentionAgeS: 0n } };
+    for (const machine of cluster.members) machine.disk.slowness = 100;
+    const lifted = cluster.through(leader.url, ({ services }) => services.streams.updateStream(lift)).catch(() => {});
+    // The followers are still syncing the change when the leader fails.
+    await world.sleep(20);
+    const restart = leader.beginOutage();
+    leader.cutPower();
+    await world.sleep(8_000);
+    restart();
+    await lifted;
+    for (const machine of cluster.members) machine.disk.slowness = 1;
+  },
+);

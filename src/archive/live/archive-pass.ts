@@ -221,8 +221,8 @@ export class ArchivePass {
     return async () => {
       const kept = isKept(endOf(list)) ? await this.#reader.find(this.#listed(list), isKept) : undefined;
       if (!(await this.#stream.log.mayApplyRetention())) return;
-      // The settings may have changed while a page was on its way.
-      if (this.#facts.settings === settings)
+      // The settings may have changed while a page was on its way, or in a batch that is not known to be committed.
+      if (this.#stream.log.machine.isLatest(settings))
         await this.#stream.trim(kept?.start.offset ?? baseOffset, { bySystem: true, dropSnapshot: true });
     };
   }

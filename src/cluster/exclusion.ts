@@ -15,10 +15,15 @@ const hint = "No stream was changed. Run the command again";
 
 /**
  * Resolves when all surveyed nodes reject the other folders, and the silent nodes have no votes.
- * @param checkLeads Throws if another node may have led the catalogue since the survey.
+ * @param options.knownDisks Those that don't run are recorded, so that later recoveries don't ask for them.
+ * @param options.checkLeads Throws if another node may have led the catalogue since the survey.
  * @throws {TailraceError}
  */
-export async function excludeAllBut(context: AdminContext, surveyed: Survey, checkLeads: () => void): Promise<void> {
+export async function excludeAllBut(
+  context: AdminContext,
+  surveyed: Survey,
+  { knownDisks, checkLeads }: { knownDisks: readonly string[]; checkLeads(): void },
+): Promise<void> {
   const { meta } = context.streams;
   const index = await context.committed(what, meta.append({ kind: "featureUsed", feature: "branches" }), hint);
   checkLeads();
@@ -30,13 +35,15 @@ export async function excludeAllBut(context: AdminContext, surveyed: Survey, che
   await raiseAll(context, surveyed, { held: epoch, required: 0 });
   await raiseAll(context, surveyed, { held: epoch, required: epoch });
 
-  const { silent } = surveyed;
+  const { answers, silent } = surveyed;
+  const running = new Set([...answers.values()].map(({ disk }) => disk));
   for (const node of silent) if (context.voters().includes(node)) await revokeVote(context, node, true);
   const record = ({ excluded = [], ...chosen }: ChosenVoters): ChosenVoters => ({
     ...chosen,
+    lostDisks: [...new Set([...chosen.lostDisks, ...knownDisks.filter((disk) => !running.has(disk))])],
     excluded: chosen.removed.filter((node) => excluded.includes(node) || silent.includes(node)),
   });
-  if (silent.length > 0) await context.committed(what, meta.chooseVoters(record), hint);
+  await context.committed(what, meta.chooseVoters(record), hint);
 }
 
 async function raiseAll({ dependencies }: AdminContext, { answers }: Survey, epochs: Epochs): Promise<void> {

@@ -23,7 +23,10 @@ export function foreignSeedsWords(
     seeds.length === 1 ? "a seed belongs to another cluster" : `${seeds.length} seeds belong to other clusters`;
   const why = `${which}: ${named.join(", ")}${seeds.length > namesMax ? " and more" : ""}`;
   if (!isSoleVoter)
-    return { why, todo: "Correct --seeds, or start the other node with an empty data folder, and keep its old one" };
+    return {
+      why,
+      todo: "Correct --seeds, or start the other node with its folder of this cluster. If it has none, start it with an empty data folder, and keep its old one",
+    };
   return {
     why: `${why}. This node is the only voter of its cluster, and accepts no appends or other changes meanwhile`,
     todo:

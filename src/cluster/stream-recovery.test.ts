@@ -190,6 +190,18 @@ describe("a survey", () => {
     assert.deepEqual((await recoverStreams(context, { lostNodes: [], accepted: undefined })).down, ["d", "e"]);
   });
 
+  test("asks for a node's earlier disk only once", async () => {
+    const { recover, nodes, context } = clusterWith();
+    Object.assign(nodes.e, { isUp: true, disk: "e/1e" });
+    const { copies } = nodes.a;
+    const missing = async () =>
+      (await recoverStreams(context, { lostNodes: ["d"], accepted: undefined })).streams[0]?.missing;
+    assert.deepEqual(await missing(), ["e"]);
+    await recover("any");
+    nodes.a.copies = copies.map((copy) => ({ ...copy, endIndex: 20 }));
+    assert.deepEqual(await missing(), []);
+  });
+
   test("waits for a node that is slow", async () => {
     const { recover, nodes } = clusterWith();
     nodes.c.misses = 3;

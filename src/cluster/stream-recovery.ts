@@ -8,6 +8,7 @@
  * @module
  */
 
+import { invalidField } from "../model/errors.ts";
 import { beyondPlan, type Loss, newPlanHint, whyBeyondPlan } from "../model/loss-plan.ts";
 import { diskOf, type NodeId, nodeOf } from "../raft/types.ts";
 import type { RecoveredStream, RecoveryReport, RecoveryRequest } from "../routing/cluster-view.ts";
@@ -69,7 +70,10 @@ export async function recoverStreams(context: AdminContext, request: RecoveryReq
   const why = whyBeyondPlan(planned, lossesOf(first.lost));
   if (why !== undefined) throw rejected(cannotRecover, why, `Nothing was changed. ${newPlanHint}`);
   // rule exclude-before-resuming
-  await excludeAllBut(context, first, () => checkLeads(recovery));
+  await excludeAllBut(context, first, {
+    knownDisks: knownDisks(recovery, first),
+    checkLeads: () => checkLeads(recovery),
+  });
   return report(await resumeStreams(recovery, first, planned));
 }
 
@@ -93,33 +97,44 @@ async function firstScan(recovery: Recovery): Promise<Scan> {
 async function scan({ context, named, history, catalogueEnd }: Recovery, absent: readonly NodeId[]): Promise<Scan> {
   const surveyed = await survey(context, { named, absent, catalogueEnd });
   const { catalogue } = context.streams;
-  const { lostDisks, excluded = [] } = catalogue.facts.chosen;
+  const { lostDisks } = catalogue.facts.chosen;
   const losses = findLosses({
     streams: [...catalogue.streams()].filter(({ id }) => id < catalogueEnd),
     answers: surveyed.answers,
     unnamed: surveyed.silent.filter((node) => !named.includes(node)),
     history,
-    isGivenUp: (replica) =>
-      named.includes(nodeOf(replica)) ||
-      lostDisks.includes(diskOf(replica)) ||
-      (excluded.includes(nodeOf(replica)) && !context.voters().includes(nodeOf(replica))),
+    isGivenUp: (replica) => named.includes(nodeOf(replica)) || lostDisks.includes(diskOf(replica)),
   });
   return { ...surveyed, ...losses };
 }
 
 /** Rejects a name that is probably a mistake: that of an unknown node, or of one that has lost no disk. */
-function checkNames({ context, named, history }: Recovery, { answers }: Scan): void {
-  const voters = [...answers.values()].flatMap(({ copies }) => copies.flatMap((copy) => copy.voters));
-  const replicas = [...new Set([...context.metaVoters(), ...history.voters, ...voters])];
+function checkNames(recovery: Recovery, first: Scan): void {
+  const { context, named } = recovery;
+  const known = knownDisks(recovery, first);
   for (const node of named) {
-    if (context.streams.catalogue.facts.chosen.removed.includes(node)) continue;
-    const disks = replicas.filter((replica) => nodeOf(replica) === node).map(diskOf);
-    if (disks.length === 0) context.member(node);
-    const running = answers.get(node)?.disk;
+    const member = context.members().find(({ id }) => id === node);
+    // No log needs to name the disks of these nodes.
+    if (member?.role === "observer" || context.streams.catalogue.facts.chosen.removed.includes(node)) continue;
+    const disks = known.filter((disk) => disk.startsWith(`${node}/`));
+    if (disks.length === 0 && member === undefined)
+      throw invalidField(
+        "node_id",
+        `no node "${node}" is known`,
+        "Run the command without names to see the missing nodes",
+      );
+    const running = first.answers.get(node)?.disk;
     if (running === undefined || disks.some((disk) => disk !== running)) continue;
     const hint = "Name only nodes whose disks are permanently lost. For corrupt or repaired copies, leave the node out";
     throw rejected(cannotRecover, `node "${node}" is running and still has its data`, hint);
   }
+}
+
+/** The disks that any log names. A standalone node's voter has no node id. */
+function knownDisks({ context, history }: Recovery, { answers }: Scan): string[] {
+  const voters = [...answers.values()].flatMap(({ copies }) => copies.flatMap((copy) => copy.voters));
+  const replicas = new Set([...context.metaVoters(), ...history.voters, ...voters]);
+  return [...new Set([...replicas].filter((replica) => nodeOf(replica) !== "").map(diskOf))];
 }
 
 function checkComplete({ named }: Recovery, { silent, lost }: Scan): void {

@@ -404,7 +404,7 @@ export class Membership implements MemberList, MemberService {
   #endAsLost(by: NodeId): void {
     const { folder, mustEnd } = this.#options;
     this.stop();
-    const what = `The disk of ${folder} was declared lost by "tailrace cluster recover", according to node "${by}". A recovery excludes every folder that doesn't take part in it`;
+    const what = `The disk of ${folder} was declared lost by "tailrace cluster recover", according to node "${by}". A recovery excludes every folder that doesn't take part in it, and every earlier snapshot`;
     const hint =
       'Move the folder away, start the node with an empty one, and run "tailrace cluster status". Keep the old folder: it may have ' +
       "records that the cluster lost";

@@ -17,7 +17,7 @@ export interface Loss {
 
 export interface LossPlan {
   readonly command: "cluster recover" | "repair" | "repair --alone" | "restore" | "archive adopt";
-  /** The id of the cluster or the disk, or the name of the backup. */
+  /** The id of the cluster or the disk, or the name of the backup with the flags that choose its streams. */
   readonly subject: string;
   /** The nodes whose disks are given up. */
   readonly lostNodes: readonly string[];

@@ -19,7 +19,9 @@ export function lossPlanOf(plan: RepairPlan): LossPlan {
     ...emptied.map((id) => lossOf(id)),
   ];
   const subject = checked.id.id ? hexOf(checked.id.id.diskId) : "";
-  return { command: isAlone ? "repair --alone" : "repair", subject, lostNodes: [], losses };
+  // An emptied stream may have a log too. The later row lists more.
+  const byId = new Map(losses.map((loss) => [loss.id, loss]));
+  return { command: isAlone ? "repair --alone" : "repair", subject, lostNodes: [], losses: [...byId.values()] };
 }
 
 /** @throws {DataFolderError} The saved plan is for another folder, or lists fewer losses. */

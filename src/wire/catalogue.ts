@@ -142,7 +142,7 @@ export interface StoredPolicy {
 export interface ChosenVoters {
   readonly added: readonly string[];
   readonly removed: readonly string[];
-  /** The disks that a released version has given up, each as `NODE/DISK`. They can't rejoin the cluster. */
+  /** The known disks that recoveries have given up, each as `NODE/DISK`. Before epochs, only this list kept them out. */
   readonly lostDisks: readonly string[];
   /** The removed nodes whose disks a recovery has excluded. With an empty folder, each counts as a new node. */
   readonly excluded?: readonly string[];

@@ -73,6 +73,8 @@ test("a plan accepts the damage that it lists, and no more", async () => {
     await runOk("", ["restore", location, newPath(), "--plan", file]),
     new RegExp(`restored backup ${firstName} `),
   );
+  const fewer = await run("", ["restore", location, newPath(), "--plan", file, "--streams", "small"]);
+  assert.match(fewer.stderr, /was saved without --streams/);
   fs.rmSync(piece("small", 0));
   const { code, stderr } = await run("", ["restore", location, newPath(), "--plan", file]);
   assert.deepEqual([code, /the plan doesn't list: offsets 0 to 0 of "small"/.test(stderr)], [1, true], stderr);

@@ -336,7 +336,7 @@ describe("a cluster", () => {
         "STREAM  COPY LEFT  MAY BE LOST                  LOST COPIES  STATE\n" +
         "orders  a          records from offset 1234 on  b, c         accepts no appends\n\n" +
         "Down: b, c. If a node's disk still exists, start the node with it instead. A recovery excludes their disks for good.\n" +
-        "Nothing was changed.\n" +
+        "Nothing was changed. Start all observers before you go on: the cluster may have forgotten one that is down, and would exclude it too.\n" +
         `Next: only if the disks of b, c are lost for good, run "tailrace cluster recover --plan ${file}".\n`,
       stderr: "",
     });
@@ -348,6 +348,8 @@ describe("a cluster", () => {
     assert.deepEqual([done.code, two.views.a.asked.at(-1)], [0, applied]);
     assert.match(done.stdout, / recovered\n.*Next: start b, c with empty data folders.*cluster status"\.\n$/s);
 
+    fs.writeFileSync(file, "my notes");
+    assert.match((await cluster("recover", "b", "c", "--save-plan", file)).stderr, /exists, and is not a plan/);
     fs.writeFileSync(file, saved.slice(0, -5));
     assert.match((await cluster("recover", "--plan", file)).stderr, /is not a complete plan/);
     fs.writeFileSync(file, saved.replace("cluster recover", "restore"));

@@ -29,6 +29,8 @@ test("a repair is bound to its plan's folder, flags and losses", { timeout: 120_
   assert.match(await runOk("", ["repair", data, "--plan", file]), /repaired: .*\nNext: start the node/);
   assert.match(await runOk("", ["repair", data, "--plan", file]), /nothing to repair/);
 
-  await runOk("", ["repair", data, "--alone", "--save-plan", file]);
+  await runOk("", ["repair", data, "--save-plan", file]);
+  assert.deepEqual(JSON.parse(fs.readFileSync(file, "utf8")).losses, []);
+  assert.match(await runOk("", ["repair", data, "--alone", "--save-plan", file]), /^small +records from offset 5 on$/m);
   assert.match(await rejection(worse, "--alone"), /the plan is for another data folder/);
 });

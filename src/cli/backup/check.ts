@@ -25,6 +25,13 @@ export interface CheckOptions extends ChoiceOptions, PlanOptions {
   readonly part: PartChoice;
 }
 
+/** A plan is for one backup, and the flags that choose what is restored. */
+export function subjectOf(backup: string, options: CheckOptions): string {
+  return [backup, flagsOf(selectionOf(options)), options.part !== "largest" && `--part ${options.part}`]
+    .filter(Boolean)
+    .join(" ");
+}
+
 export async function checkBackup(place: string, options: CheckOptions): Promise<void> {
   const store = openStore(place);
   const manifest = await chooseBackup(store, options, notice);
@@ -39,15 +46,9 @@ export async function checkBackup(place: string, options: CheckOptions): Promise
     // A backup that is only cold, or was just removed, must not be given up.
     if (damaged.length > 0) await reportFiles(store, manifest, damaged, notice);
     const losses = damaged.flatMap((survey) => lossesOf(survey, options.part));
-    const file = await savePlan(options.savePlan, {
-      command: "restore",
-      subject: manifest.name,
-      lostNodes: [],
-      losses,
-    });
-    const flags = [flagsOf(selectionOf(options)), options.part !== "largest" && `--part ${options.part}`].filter(
-      Boolean,
-    );
+    const subject = subjectOf(manifest.name, options);
+    const file = await savePlan(options.savePlan, { command: "restore", subject, lostNodes: [], losses });
+    const flags = subject.split(" ").slice(1).map(shellWord);
     const command = [`tailrace restore ${shellWord(place)} DIR`, ...flags, `--plan ${shellWord(file)}`].join(" ");
     const lines = [
       ...damageLines(damaged, options.part),

@@ -16,11 +16,12 @@ import { resumeHint } from "../../model/branch.ts";
 import { defaultLimits } from "../../model/limits.ts";
 import { consumersName } from "../../model/stream-name.ts";
 import type { StoredPolicy } from "../../wire/catalogue.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
 import { printResult } from "../common/output.ts";
 import { readPlan } from "../common/plan-file.ts";
 import { withDiskHints } from "../offline/verify.ts";
-import type { CheckOptions } from "./check.ts";
+import { type CheckOptions, subjectOf } from "./check.ts";
 import { jsonOf } from "./manifest-json.ts";
 import { openStore } from "./open-store.ts";
 import { withProgress } from "./progress.ts";
@@ -47,7 +48,13 @@ const purgeHint =
 export async function restore(place: string, dataFolder: string, options: RestoreOptions): Promise<void> {
   const store = openStore(place);
   const plan = options.plan === undefined ? undefined : readPlan(options.plan, "restore");
-  const chosen = await chooseBackup(store, plan ? { ...options, backup: plan.subject } : options, notice);
+  const [backup = "", ...flags] = plan?.subject.split(" ") ?? [];
+  if (plan && plan.subject !== subjectOf(backup, options)) {
+    const saved =
+      flags.length === 0 ? "without --streams, --exclude or --part" : `with ${flags.map(shellWord).join(" ")}`;
+    throw new CommandError(`The plan was saved ${saved}. Give the same flags, or save a new plan.`, exitCodes.usage);
+  }
+  const chosen = await chooseBackup(store, plan ? { ...options, backup } : options, notice);
   const archive = await findArchive(store, chosen, options.archive, openStore);
   const manifest = { ...chosen, archiveId: chosen.archiveId ?? archive?.archiveId };
   const { nodeId, part, acceptLoss = false, retention, lifetimes } = options;

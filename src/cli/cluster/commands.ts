@@ -136,7 +136,7 @@ majority of the voters is lost, because then no change can be committed.
       the streams, the records that may be lost, and the next step.`,
     notes: `
 The cluster must have a leader, so a majority of its voters must be up. Otherwise, see "tailrace repair --alone".
-It is safe to run the command again. The exit code is 1 if a stream is not recovered yet.
+It is safe to run the command again. With --plan or --accept-loss, the exit code is 1 if a stream is not recovered yet.
 
 Named nodes that are down stop being voters, and may join again with empty data folders. A node that is running on
 a new disk keeps its vote and its copies: only its earlier disks are given up.

@@ -12,7 +12,7 @@ import {
   requestFor,
   unnamedIn,
 } from "../../cluster/diagnosis/recovery.ts";
-import { lossWords } from "../../model/loss-plan.ts";
+import { type LossPlan, lossWords } from "../../model/loss-plan.ts";
 import type { RecoveredStream, RecoverStreamsResponse } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { toPosition } from "../../wire/position.ts";
 import { withCluster } from "../common/cluster-connection.ts";
@@ -38,7 +38,7 @@ export function recoverStreams(lostNodeIds: string[], options: RecoverOptions): 
     if (plan === undefined) return await (options.acceptLoss ? acceptLoss : preview)(cluster, lostNodeIds, options);
     const outcome = await cluster.recoverStreams(requestFor(plan));
     if (outcome.clusterId === "") throw new CommandError(`Cannot carry out the plan: ${olderNode}`);
-    return await printOutcome(outcome, plan.lostNodes, options);
+    return await printOutcome(outcome, plan, options);
   });
 }
 
@@ -70,17 +70,17 @@ async function acceptLoss(
   }
   for (const loss of plan?.losses ?? []) notice(`giving up ${lossWords(loss)} of ${JSON.stringify(loss.stream)}`);
   const outcome = await cluster.recoverStreams(plan ? requestFor(plan) : { lostNodeIds, acceptLoss: true });
-  return await printOutcome(outcome, lostNodeIds, options);
+  return await printOutcome(outcome, plan ?? { lostNodes: lostNodeIds, losses: [] }, options);
 }
 
 async function printOutcome(
   outcome: RecoverStreamsResponse,
-  named: readonly string[],
+  plan: Pick<LossPlan, "lostNodes" | "losses">,
   options: RecoverOptions,
 ): Promise<number> {
   const { streams } = outcome;
-  await printResults(options, streams.map(jsonOf), textOf(outcome, true, outcomeAdvice(outcome, named)));
-  if (options.json && streams.some(({ recovered }) => recovered)) notice(pauseNotice);
+  await printResults(options, streams.map(jsonOf), textOf(outcome, true, outcomeAdvice(outcome, plan)));
+  if (options.json && (plan.losses.length > 0 || streams.some(({ recovered }) => recovered))) notice(pauseNotice);
   return streams.every(({ recovered }) => recovered) ? exitCodes.ok : exitCodes.failed;
 }
 

@@ -3,12 +3,14 @@
  * folder to write to.
  * @module
  */
+import * as fs from "node:fs";
 import { decodeText } from "../../base/text-file.ts";
-import { type Loss, type LossPlan, newPlanHint } from "../../model/loss-plan.ts";
+import { type Loss, type LossPlan, lossWords, newPlanHint } from "../../model/loss-plan.ts";
 import { CommandError, exitCodes } from "./exit.ts";
 import { cannotRead, readAtMost, standardInput } from "./input-file.ts";
 import { writeError } from "./notice.ts";
 import { printResults, standardOutput } from "./output.ts";
+import { columns } from "./table.ts";
 import { replaceFiles } from "./whole-files.ts";
 
 export interface PlanOptions {
@@ -27,6 +29,7 @@ export async function savePlan(file: string, { losses, ...head }: LossPlan): Pro
   const text = `${JSON.stringify({ format, ...head }).slice(0, -1)},"losses":[${rows}\n]}\n`;
   if (file === "-") await standardOutput().write(text);
   else {
+    checkReplaceable(file);
     await replaceFiles([{ path: file, text, mode: 0o644 }]).catch((error: unknown) => {
       if (!(error instanceof CommandError)) throw error;
       throw new CommandError(`${error.message} With "--save-plan -", the plan goes to standard output.`);
@@ -35,9 +38,23 @@ export async function savePlan(file: string, { losses, ...head }: LossPlan): Pro
   return file;
 }
 
+function checkReplaceable(file: string): void {
+  const stats = fs.statSync(file, { throwIfNoEntry: false });
+  if (stats === undefined) return;
+  if (stats.isFile() && (stats.size === 0 || decodeText(readAtMost(file, 256)).includes(format))) return;
+  throw new CommandError(`${file} exists, and is not a plan. Give another name.`, exitCodes.usage);
+}
+
+/** A table of the losses. */
+export function lossLines({ losses }: LossPlan): string[] {
+  const rows = losses.map((loss) => [loss.stream || `id ${loss.id}`, lossWords(loss)]);
+  return rows.length === 0 ? [] : [...columns([["STREAM", "MAY BE LOST"], ...rows]).split("\n"), ""];
+}
+
 /** Like `printResults`, but leaves standard output to the plan if it goes there. */
 export async function printPreview(options: PlanOptions, items: readonly object[], text: string): Promise<void> {
-  if (options.savePlan === "-") writeError(`${text}\n`);
+  const hint = text.includes("--plan -") ? "That command reads the plan from standard input.\n" : "";
+  if (options.savePlan === "-") writeError(`${text}\n${hint}`);
   else await printResults(options, items, text);
 }
 

@@ -18,7 +18,7 @@ import { lossPlanOf } from "../../offline/repair-losses.ts";
 import { isNeeded, losesNothing, planLines } from "../../offline/repair-plan.ts";
 import { corruptionsIn, findingLines, isCorrupt, jsonOfCheck } from "../../offline/report.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
-import { type PlanOptions, printPreview, readPlan, savePlan } from "../common/plan-file.ts";
+import { lossLines, type PlanOptions, printPreview, readPlan, savePlan } from "../common/plan-file.ts";
 import { withDiskHints } from "./verify.ts";
 
 export interface RepairFlags extends RepairOptions, PlanOptions {
@@ -97,6 +97,8 @@ async function showPlan(folder: string, options: RepairFlags, report: Report): P
     return await checkFolder(read, { hash: systemHash, alone: options.alone }, async (checked) => {
       const plan = await planFor(checked, options, read.disk);
       report.check = jsonOfCheck(checked, systemClock.monotonicMs() - beginMs);
+      const losses = lossPlanOf(plan);
+      const file = options.savePlan === undefined ? undefined : await savePlan(options.savePlan, losses);
       if (!isNeeded(plan)) {
         const copy = await copyRecordOf(read.disk, read.path);
         await print(copy ? copyLines(read.path, copy) : ["no corruption found: there is nothing to repair"]);
@@ -104,8 +106,6 @@ async function showPlan(folder: string, options: RepairFlags, report: Report): P
       }
       const isIntact = (options.alone || options.newDiskId) && !isCorrupt(checked);
       const flags = [...(isIntact ? [] : ["with --accept-loss"]), ...(options.dryRun ? ["without --dry-run"] : [])];
-      const losses = lossPlanOf(plan);
-      const file = options.savePlan === undefined ? undefined : await savePlan(options.savePlan, losses);
       report.hasPlan = file !== undefined;
       const next =
         file === undefined
@@ -117,6 +117,7 @@ async function showPlan(folder: string, options: RepairFlags, report: Report): P
         "A repair would do this:",
         ...planLines(plan).map((line) => `  ${line}`),
         "",
+        ...(file === undefined ? [] : lossLines(losses)),
         ...(losesNothing(plan) ? ["The repair loses nothing."] : []),
         `Nothing was changed. Back up the folder, then run ${next}`,
       ]);

@@ -37,9 +37,9 @@ test("each step names the next one", () => {
     previewAdvice(response(["d"], { missingNodeIds: ["b", "d"] }), []),
     previewAdvice(response([], {}), [], "my plan"),
     previewAdvice(response([], { nodeId: "", corruptNodeIds: ["b"] }), []),
-    outcomeAdvice(response(["d"], { recovered: true }), ["b", "d"]),
-    outcomeAdvice(response(["d"], {}), ["d"]),
-    outcomeAdvice(response([], { corrupt: true }), []),
+    outcomeAdvice(response(["d"], { recovered: true }), { lostNodes: ["b", "d"], losses: [] }),
+    outcomeAdvice(response(["d"], {}), { lostNodes: ["d"], losses: [] }),
+    outcomeAdvice(response([], { corrupt: true }), { lostNodes: [], losses: [] }),
   ];
   assert.deepEqual(
     steps.map((lines) => lines.at(-1)),
@@ -53,4 +53,9 @@ test("each step names the next one", () => {
       'Next: stop node a, and run "tailrace repair DIR" on its data folder.',
     ],
   );
+});
+
+test("a repeated plan repeats the warnings", () => {
+  const plan = planOf(response([], {}), []) ?? assert.fail();
+  assert.match(outcomeAdvice(response([]), plan).join(), /Lost offsets are reused.*resume-retention/s);
 });

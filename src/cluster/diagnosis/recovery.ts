@@ -62,7 +62,7 @@ export function previewAdvice(preview: RecoverStreamsResponse, named: readonly s
     streams.some(({ nodeId }) => nodeId === "") && "A stream without a copy starts again with no records.",
     streams.some(({ stream }) => stream === "_consumers") &&
       "_consumers holds the cursors, groups and subscriptions. List them after the recovery, and create the lost ones again.",
-    "Nothing was changed.",
+    "Nothing was changed. Start all observers before you go on: the cluster may have forgotten one that is down, and would exclude it too.",
   ].filter((line) => line !== false);
   const condition = nodes.length === 0 ? "" : `only if the disks of ${nodes.join(", ")} are lost for good, `;
   const plan = `${condition}run "${planFile === undefined ? saveCommand(nodes) : `tailrace cluster recover --plan ${shellWord(planFile)}`}"`;
@@ -71,11 +71,14 @@ export function previewAdvice(preview: RecoverStreamsResponse, named: readonly s
 }
 
 /** What an operator must know after a recovery. The last line is the next step. */
-export function outcomeAdvice({ streams, downNodeIds }: RecoverStreamsResponse, named: readonly string[]): string[] {
+export function outcomeAdvice(outcome: RecoverStreamsResponse, plan: Pick<LossPlan, "lostNodes" | "losses">): string[] {
+  const [{ streams, downNodeIds }, named] = [outcome, plan.lostNodes];
+  // The recovery of a command that was killed goes on, and a repetition doesn't list its streams.
+  const mayHaveRecovered = streams.some(({ recovered }) => recovered) || plan.losses.length > streams.length;
   const lines = [
     streams.length === 0 && "No stream was left to recover.",
     named.length > 0 && `The lost disks of ${named.join(", ")} can't rejoin the cluster.`,
-    streams.some(({ recovered }) => recovered) &&
+    mayHaveRecovered &&
       `Lost offsets are reused. Cursors, groups and subscriptions have moved back to match: do the same for readers that keep their own offset.\n${pauseNotice}`,
   ].filter((line) => line !== false);
   const waiting = streams.filter(({ recovered }) => !recovered);

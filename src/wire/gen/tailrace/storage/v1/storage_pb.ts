@@ -1988,8 +1988,7 @@ export type VotersChosen = Message<"tailrace.storage.v1.VotersChosen"> & {
   removedNodeIds: string[];
 
   /**
-   * Disks that an operator declared lost, each as NODE/DISK. A node with such a disk can't rejoin the cluster. Only
-   * versions without "branches" add to this list.
+   * Disks that an operator declared lost, each as NODE/DISK. A node with such a disk can't rejoin the cluster.
    *
    * @generated from field: repeated string lost_disks = 3;
    */

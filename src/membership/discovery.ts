@@ -54,8 +54,8 @@ export interface DiscoveryOptions {
   readonly confirm: (claim: DiskClaim) => Promise<boolean>;
   /** Whether a recovery has excluded a node's data folder. */
   readonly isLost: (handshake: Handshake) => boolean;
-  /** Called when `node` reports that a recovery has excluded this node's data folder. */
-  readonly foundLost: (node: NodeId) => void;
+  /** Called when a peer reports that a recovery has excluded this node's data folder. */
+  readonly foundLost: (peer: Handshake) => void;
   /**
    * Called when the process at `address` owns this node id, and has recorded that this process claims the same disk id
    * (see `disk-claims.ts`).
@@ -281,7 +281,7 @@ export class Discovery {
       if (this.#seeds.has(address)) this.#seeds.set(address, handshake);
       if (handshake.instance === own().instance) return false;
       if (isLost) {
-        foundLost(handshake.node);
+        foundLost(handshake);
         return true;
       }
       if (original !== "" && !ownsNodeId()) {

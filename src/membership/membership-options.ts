@@ -43,8 +43,8 @@ export interface MembershipOptions {
    * Called when the process must exit: its data folder is in use by another process, is a copy, or was declared lost.
    */
   readonly mustEnd: (why: DataFolderError) => void;
-  /** Whether the data folder has no log. Only such a folder gets the epochs of the cluster that it joins. */
-  readonly isEmpty: boolean;
+  /** Whether the data folder was empty at the start, and has no stream yet. Only such a folder takes over a peer's epochs. */
+  readonly isEmpty: () => boolean;
   /** Whether the catalogue lists the disk of a node as lost; the disk's id is hexadecimal. */
   readonly isLost: (node: NodeId, diskId: string) => boolean;
   /** Returns the response to a join request, or undefined while this node has no cluster. */

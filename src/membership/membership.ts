@@ -151,7 +151,7 @@ export class Membership implements MemberList, MemberService {
       ownsNodeId: () => this.#ownsNodeId,
       confirm: (claim) => this.#claims.confirm(claim),
       isLost: (peer) => this.#excludes(peer) || options.isLost(peer.node, peer.disk),
-      foundLost: (node) => this.#endAsLost(node),
+      foundLost: (peer) => this.#onExcluded(peer),
       foundOriginal: (address) => void this.#resolveDuplicate(address),
       isSearching: () => this.#clusterId === "",
       intervalMs: () => (this.#missesNodes() ? probeIntervalMs : slowProbeIntervalMs),
@@ -397,6 +397,15 @@ export class Membership implements MemberList, MemberService {
     }
   }
 
+  #onExcluded({ node, epochs = noEpochs }: Handshake): void {
+    const { isEmpty, logger } = this.#options;
+    // rule joining-folder-takes-epochs: a node that joins during a recovery may miss the survey, and has no copies to hide
+    const isJoining = isEmpty() && excludes(epochs, this.epochs);
+    if (isJoining)
+      this.raiseEpochs(epochs).catch((err) => logger.warn({ err }, "Cannot record the cluster's recovery"));
+    else this.#endAsLost(node);
+  }
+
   /**
    * Ends the process because a recovery has excluded its folder. The cluster has continued without this node's data, so
    * this node's votes and acknowledgements must not count.
@@ -533,7 +542,7 @@ export class Membership implements MemberList, MemberService {
       try {
         const response = await net.join(peerAddress, clusterId, nodeId);
         // rule only-empty-folder-gets-epochs: an excluded folder joins too if its catalogue is unreadable
-        const epochs = isEmpty ? response.epochs : undefined;
+        const epochs = isEmpty() ? response.epochs : undefined;
         if (epochs) await this.#file.raiseEpochs(clusterId, epochs);
         // During the request, this node may have accepted a bootstrap proposal or found a second cluster.
         const isSure =

@@ -68,7 +68,10 @@ test("a folder from before the cluster grew acknowledges nothing, and an empty o
     a.start({ seeds });
     // This stream had no placement, and its only replica was on the lost disk.
     await until(async () => /no leader.*single/.test(`${(await runCli(b.url, ["cluster", "status"])).stdout}`));
-    assert.match(await succeed(b, "cluster", "recover", "a", "--accept-loss"), /^single +none .* recovered$/m);
+    await until(() => /Serving at|Ready at/.test(a.process.output()));
+    assert.match(await succeed(b, "cluster", "recover", "a"), /^single +none +all records/m);
+    await succeed(b, "cluster", "recover", "a", "--accept-loss");
+    await append(b, "single", "1");
     await a.ready();
     await succeed(a, "cluster", "status");
     await b.end("SIGKILL");

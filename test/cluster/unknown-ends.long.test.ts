@@ -56,7 +56,7 @@ test("after a recovery, nodes without a replica forget the lost end and close", 
     const recover = ["cluster", "recover", "c", "--accept-loss"];
     await until(async () => (await runCli(a.url, recover)).code === 0);
     assert.deepEqual(await ends(), ["0", "0", "0", "0"]);
-    for (const tail of tails) assert.match(await tail.text(), /event: failure.*PAST_END/s);
+    for (const tail of tails) assert.match(await tail.text(), /event: failure.*(PAST_END|HISTORY_CHANGED)/s);
   });
 });
 

@@ -452,3 +452,23 @@ directed(
     for (const machine of cluster.members) machine.disk.slowness = 1;
   },
 );
+
+directed("a node that joins during a recovery is not excluded", { voters: 3 }, async (stage) => {
+  const { app, operator, scene } = stage;
+  const { cluster, world } = scene;
+  const machine = cluster.machineOf("c");
+  app.feed("s", { count: 3 });
+  await Promise.all(scene.loops);
+  await machine.switchOff();
+  operator.wipe(machine);
+  machine.switchOn();
+  // The node has joined, but is cut off before it has created its catalogue.
+  await world.sleep(30);
+  const heal = cluster.network.add({ affects: (from, to) => (from === machine.address) !== (to === machine.address) });
+  await world.sleep(20_000);
+  assert.ok(await operator.commands.recover(await planFor(stage, ["c"])));
+  heal();
+  await world.sleep(20_000);
+  assert.equal(machine.rejection, undefined);
+  assert.deepEqual((await operator.cure()).cluster.voters, ["a", "b", "c"]);
+});

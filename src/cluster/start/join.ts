@@ -201,6 +201,7 @@ async function startMembership(
 ): Promise<{ membership: Membership; net: MemberNetwork }> {
   const { version, api, logger, dataFolder, fault, disposal } = options;
   const clusterId = origin()?.clusterId;
+  const wasEmpty = folder.log(metaGroup) === undefined;
   const net = new MemberNetwork(transports);
   const membership = await openMembership({
     nodeId: folder.nodeId,
@@ -225,7 +226,7 @@ async function startMembership(
     requiredLevels: () => supportedLevels.filter((level) => current.routing?.streams.catalogue.uses(level)),
     throttledLog,
     clock: options.host.clock,
-    isEmpty: folder.log(metaGroup) === undefined,
+    isEmpty: () => wasEmpty && [...folder.groups()].every((group) => group === metaGroup),
     isLost: (node, disk) => current.isLost(`${node}/${disk}`),
     hasFolder: () => isAtPath(folder, options),
     mustEnd(why) {

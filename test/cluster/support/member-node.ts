@@ -93,7 +93,7 @@ export class MemberNode {
     membership = await openMembership({
       ...{ nodeId: id, diskId, version: "test", folder, throttledLog, clock, logger },
       ...(kept ? { clusterId: kept.clusterId } : {}),
-      isEmpty: !kept,
+      isEmpty: () => !kept,
       isLost: () => false,
       options: {
         ...{ peerListen: { host, port: number }, seeds: [], region: "here", role: "voter", votersWanted: 3 },

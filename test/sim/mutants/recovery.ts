@@ -86,6 +86,12 @@ export const recovery: Mutants = {
       fails: "test/sim/node-directed.test.ts > an excluded folder stays out",
     },
     {
+      broken: "a node that joins during a recovery must be emptied again",
+      rule: "joining-folder-takes-epochs",
+      instead: "const isJoining = false;",
+      fails: "test/sim/node-directed.test.ts > a node that joins during a recovery",
+    },
+    {
       broken: "an excluded node leads the nodes that have excluded it",
       rule: "exclusion-is-mutual",
       instead: "if (!excludes(own, peer)) return;",

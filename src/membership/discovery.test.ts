@@ -14,6 +14,12 @@ class World {
   readonly cuts = new Map<string, number>();
   /** Handshakes that arrived, as `FROM>TO`. */
   readonly received: string[] = [];
+  /** The epoch that each node holds. A node rejects lower ones. */
+  readonly epochs = new Map<string, number>();
+  /** The nodes that were told that they are excluded. */
+  readonly excluded: string[] = [];
+  /** Runs while a handshake is on its way. */
+  inTransit = () => {};
   #instances = 0;
 
   /** Starts a node's process, replacing any earlier one. */
@@ -36,6 +42,7 @@ class World {
       role: "voter",
       nowMicros: clock.nowMicros(),
       bootstrapExpect: 0,
+      epochs: { held: this.epochs.get(node) ?? 0, required: 0 },
       knownPeers: knows.map((known) => ({ node: known, peerAddress: `${known}:1` })),
     });
     const isSearching = () => state.clusterId === "";
@@ -54,8 +61,8 @@ class World {
       isActive: () => !isSearching(),
       ownsNodeId: () => !isSearching(),
       confirm: async () => false,
-      isLost: () => false,
-      foundLost: unused,
+      isLost: ({ epochs }) => (epochs?.held ?? 0) < (this.epochs.get(node) ?? 0),
+      foundLost: () => void this.excluded.push(node),
       foundOriginal: unused,
       changed: () => {},
       onRound: () => {},
@@ -67,6 +74,7 @@ class World {
             await new Promise<void>((resolve) => clock.after(failsAfterMs, resolve));
             throw new Error("no connection");
           }
+          this.inTransit();
           if (!callback) this.received.push(`${node}>${to}`);
           return (await this.#discoveries.get(to)?.onHandshake(handshake, callback)) ?? assert.fail(`${to} runs`);
         },
@@ -142,4 +150,13 @@ test("a node that others can't reach while it starts reports nothing", async () 
   world.cuts.clear();
   await world.clock.pass(60_000);
   assert.deepEqual(log, []);
+});
+
+test("a handshake that a recovery has overtaken excludes nobody", async () => {
+  const world = new World();
+  await world.start("seed", { clusterId: "x" });
+  world.inTransit = () => void world.epochs.set("seed", 7).set("current", 7);
+  for (const node of ["current", "old"]) await world.start(node, { clusterId: "x", seeds: ["seed"] });
+  await world.clock.pass(100);
+  assert.deepEqual(world.excluded, ["old"]);
 });

@@ -273,6 +273,7 @@ export class Discovery {
     // Another node may be listening at this node's advertised address. So an address is skipped only after this process
     // itself has answered there.
     if (this.#ownAddresses.has(address)) return false;
+    const sentEpoch = own().epochs?.held;
     try {
       const { handshake, unreachable, rejection, original, isLost } = await this.#send(address);
       this.#late.delete(address);
@@ -281,7 +282,8 @@ export class Discovery {
       if (this.#seeds.has(address)) this.#seeds.set(address, handshake);
       if (handshake.instance === own().instance) return false;
       if (isLost) {
-        foundLost(handshake);
+        // rule late-handshake-excludes-nobody: a recovery may have overtaken it, and given this node the new epoch
+        if (own().epochs?.held === sentEpoch) foundLost(handshake);
         return true;
       }
       if (original !== "" && !ownsNodeId()) {

@@ -92,6 +92,12 @@ export const recovery: Mutants = {
       fails: "test/sim/node-directed.test.ts > a node that joins during a recovery",
     },
     {
+      broken: "a node that took part in a recovery exits because of an earlier handshake",
+      rule: "late-handshake-excludes-nobody",
+      instead: "foundLost(handshake);",
+      fails: "src/membership/discovery.test.ts > a handshake that a recovery has overtaken",
+    },
+    {
       broken: "an excluded node leads the nodes that have excluded it",
       rule: "exclusion-is-mutual",
       instead: "if (!excludes(own, peer)) return;",

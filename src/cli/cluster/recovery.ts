@@ -5,8 +5,8 @@
 
 import type { NodeClient } from "../../client/index.ts";
 import {
+  lossNotices,
   outcomeAdvice,
-  pauseNotice,
   planOf,
   previewAdvice,
   requestFor,
@@ -80,7 +80,8 @@ async function printOutcome(
 ): Promise<number> {
   const { streams } = outcome;
   await printResults(options, streams.map(jsonOf), textOf(outcome, true, outcomeAdvice(outcome, plan)));
-  if (options.json && (plan.losses.length > 0 || streams.some(({ recovered }) => recovered))) notice(pauseNotice);
+  if (options.json && (plan.losses.length > 0 || streams.some(({ recovered }) => recovered)))
+    for (const line of lossNotices) notice(line);
   return streams.every(({ recovered }) => recovered) ? exitCodes.ok : exitCodes.failed;
 }
 

@@ -14,7 +14,10 @@ import type {
 import { toPosition } from "../../wire/position.ts";
 import { plannedLossMessage } from "../../wire/recovery.ts";
 
-export const pauseNotice = `Retention and expiry of the recovered streams are paused. ${resumeHint}.`;
+export const lossNotices = [
+  "Lost offsets are reused. Cursors, groups and subscriptions have moved back to match: do the same for readers that keep their own offset.",
+  `A recovery pauses the retention and expiry of its streams. ${resumeHint}.`,
+];
 
 /** Undefined while nodes must be started or named, and if the cluster is too old for plans. */
 export function planOf(preview: RecoverStreamsResponse, lostNodes: readonly string[]): LossPlan | undefined {
@@ -78,8 +81,7 @@ export function outcomeAdvice(outcome: RecoverStreamsResponse, plan: Pick<LossPl
   const lines = [
     streams.length === 0 && "No stream was left to recover.",
     named.length > 0 && `The lost disks of ${named.join(", ")} can't rejoin the cluster.`,
-    mayHaveRecovered &&
-      `Lost offsets are reused. Cursors, groups and subscriptions have moved back to match: do the same for readers that keep their own offset.\n${pauseNotice}`,
+    ...(mayHaveRecovered ? lossNotices : []),
   ].filter((line) => line !== false);
   const waiting = streams.filter(({ recovered }) => !recovered);
   const toRepair = waiting.find(({ corrupt }) => corrupt);

@@ -3,6 +3,8 @@ import { describe, test } from "node:test";
 import { MemoryFolder } from "../../test/support/memory-folder.ts";
 import { assertRejectsWith } from "../../test/support/rejection.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
+import { NoSpaceError } from "../model/disk-errors.ts";
+import { TailraceError } from "../model/errors.ts";
 import { auditName, auditRetentionAgeS } from "./audit-settings.ts";
 
 const bySystem = { bySystem: true } as const;
@@ -19,6 +21,13 @@ describe("the audit stream", () => {
       streams.list({ prefix: "", limit: 9 }).streams.map(({ name }) => name),
       ["a"],
     );
+  });
+
+  test("reports a full disk like any other stream", async (t) => {
+    const streams = await streamsOf(new MemoryFolder());
+    const { log } = await streams.audit();
+    t.mock.method(log, "createLog", () => Promise.reject(new NoSpaceError("the volume is full", "ENOSPC")));
+    await assert.rejects(streams.audit(), (error) => error instanceof TailraceError);
   });
 
   test("is reported as missing with a hint about when it is created", async () => {

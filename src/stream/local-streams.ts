@@ -451,7 +451,8 @@ export class LocalStreams implements Streams<LocalStream> {
     this.#checkServed();
     const known = this.#byName.get(name);
     const stream = known ?? (await (this.#creations.get(name) ?? this.#creations.begin(name, settings)).stream);
-    if (this.#options.logs.holds(stream.log.stored)) await stream.log.createLog();
+    if (this.#options.logs.holds(stream.log.stored))
+      await orDiskFull(stream.log.createLog(), `Cannot create stream "${name}"`, { stream: name });
     return stream;
   }
 

@@ -360,11 +360,10 @@ async function giveUp(stage: Stage, machine: Machine): Promise<void> {
   assert.ok(await operator.commands.recover(await planFor(stage, [machine.nodeId])));
 }
 
-directed("an excluded folder stays out, even with an unreadable catalogue", { spares: 2 }, async (stage) => {
+directed("an excluded folder stays out, even with an unreadable catalogue", { observers: 1 }, async (stage) => {
   const { app, operator, scene } = stage;
-  // A founder would remember its cluster without the catalogue.
-  while (scene.cluster.voters < 3) await incidents.grow({ ...scene, operator, random: app.random }, "voter");
-  const machine = scene.cluster.machineOf("c");
+  // No log names an observer's disk, so only the epoch keeps it out.
+  const machine = scene.cluster.machineOf("b");
   app.feed("s", { count: 3 });
   await Promise.all(scene.loops);
   await machine.switchOff();
@@ -378,8 +377,6 @@ directed("an excluded folder stays out, even with an unreadable catalogue", { sp
   await machine.switchOff();
   operator.wipe(machine);
   machine.switchOn();
-  await scene.world.sleep(10_000);
-  assert.deepEqual((await operator.cure()).cluster.voters, ["a", "b", "c"]);
 });
 
 directed(

@@ -43,7 +43,7 @@ export function requestFor({
   return { lostNodeIds: [...lostNodes], plan: { clusterId: subject, losses: losses.map(plannedLossMessage) } };
 }
 
-/** What an operator must know before a recovery. The last line is the next step. @param planFile The saved plan, if any. */
+/** The advice before a recovery. The last line is the next step. @param planFile The saved plan, if any. */
 export function previewAdvice(preview: RecoverStreamsResponse, named: readonly string[], planFile?: string): string[] {
   const { streams, downNodeIds } = preview;
   if (streams.length === 0 && named.length === 0)
@@ -73,7 +73,7 @@ export function previewAdvice(preview: RecoverStreamsResponse, named: readonly s
   return [...lines, `Next: ${toRepair === undefined ? plan : `${repairStep(toRepair)}. To do without, ${plan}`}.`];
 }
 
-/** What an operator must know after a recovery. The last line is the next step. */
+/** The advice after a recovery. The last line is the next step. */
 export function outcomeAdvice(outcome: RecoverStreamsResponse, plan: Pick<LossPlan, "lostNodes" | "losses">): string[] {
   const [{ streams, downNodeIds }, named] = [outcome, plan.lostNodes];
   // The recovery of a command that was killed goes on, and a repetition doesn't list its streams.

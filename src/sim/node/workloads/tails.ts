@@ -2,7 +2,7 @@
 import { text } from "../../../client/index.ts";
 import type { Workload } from "../app.ts";
 
-/** What a reader has read of a stream since its last failure. */
+/** The records of one stream that a reader has received since its last failure. */
 interface Read {
   readonly next: number;
   readonly values: string;

@@ -75,11 +75,14 @@ test("a repaired only copy outlasts a lifetime that ended while its node was dow
     const expiresAt = new Date(Date.now() + lifetimeS * 1000).toISOString();
     const lifetimes = { fixed: { expiresAt }, idle: { idleTtlS: lifetimeS }, intact: { expiresAt } };
     // A stream is placed at the node of its first append.
-    const append = (stream: string, value: string, settings = {}) =>
-      callRpc(holder, "LogService/Append", { stream, records: [{ value: btoa(value) }], settings });
+    const append = (node: ClusterNode, stream: string, value: string, settings = {}) =>
+      callRpc(node, "LogService/Append", { stream, records: [{ value: btoa(value) }], settings });
     for (const [stream, lifetime] of Object.entries(lifetimes)) {
-      await append(stream, "kept", { replicationFactor: 1, ...lifetime });
-      await append(stream, `end of ${stream}`.padEnd(600_000));
+      // Rebalancing would copy a stream to an emptier node, and that copy would survive the corruption.
+      for (const node of cluster.others(holder))
+        await append(node, `${stream}-${node.id}`, "", { replicationFactor: 1 });
+      await append(holder, stream, "kept", { replicationFactor: 1, ...lifetime });
+      await append(holder, stream, `end of ${stream}`.padEnd(600_000));
     }
     await holder.end("SIGTERM");
     await callRpc(other, "StreamService/CreateStream", { name: "witness", settings: { idleTtlS: lifetimeS } });
@@ -97,7 +100,8 @@ test("a repaired only copy outlasts a lifetime that ended while its node was dow
     await until(() => !fs.existsSync(path.join(holder.data, "repaired")));
     for (const stream of ["fixed", "idle"]) assert.deepEqual(await valuesOf(client, stream), ["0:kept"]);
     await client.services.streams.resumeRetention({ streams: ["fixed"] });
-    await until(async () => (await callRpc(other, "ClusterService/GetServers", {})).cluster.streams === "1");
+    // "idle" remains, and the three streams of each other node.
+    await until(async () => (await callRpc(other, "ClusterService/GetServers", {})).cluster.streams === "7");
   }),
 );
 

@@ -4,7 +4,7 @@
  */
 
 /** Limits for the output of a failed file that the summary repeats: lines, and characters per line. */
-const repeatedLinesMax = 12;
+const repeatedLinesMax = 24;
 const repeatedLineMax = 300;
 const slowestFiles = 10;
 
@@ -44,10 +44,15 @@ function printPart(title, lines) {
   if (lines.length > 0) console.log(`\n${title}\n${lines.join("\n")}`);
 }
 
-/** The names of failed tests, the first lines of their errors, and the elements that a browser waited for. */
+const errorLinePatterns = [
+  /^(\(fail\)|# unmet: |error: |\w*Error: )/,
+  // The lines in which two values differ, and the place in the test.
+  /^[+-] (?!actual - expected)|^ +at .*\.test\.ts:\d+/,
+  // The element that a browser waited for.
+  /- waiting for /,
+];
+
 function errorLines(output) {
-  const lines = output
-    .split("\n")
-    .filter((line) => /^(\(fail\)|# unmet: |error: |\w*Error: )|- waiting for /.test(line));
+  const lines = output.split("\n").filter((line) => errorLinePatterns.some((pattern) => pattern.test(line)));
   return lines.slice(0, repeatedLinesMax).map((line) => `    ${line.slice(0, repeatedLineMax)}`);
 }

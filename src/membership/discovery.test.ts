@@ -93,7 +93,7 @@ class World {
       state.clusterId = cluster;
       discovery.clusterFound();
     };
-    return { log, join };
+    return { log, join, own, discovery };
   }
 }
 
@@ -159,4 +159,15 @@ test("a handshake that a recovery has overtaken excludes nobody", async () => {
   for (const node of ["current", "old"]) await world.start(node, { clusterId: "x", seeds: ["seed"] });
   await world.clock.pass(100);
   assert.deepEqual(world.excluded, ["old"]);
+});
+
+test("a handshake is no sign of a second process once its sender has ended", async () => {
+  const world = new World();
+  const { discovery, log } = await world.start("seed", { clusterId: "x" });
+  const { own } = await world.start("other", { clusterId: "x" });
+  await world.start("other", { clusterId: "x" });
+  await discovery.onHandshake(own(), undefined, AbortSignal.abort());
+  assert.deepEqual(log, []);
+  await discovery.onHandshake(own(), undefined, new AbortController().signal);
+  assert.match(log.join(), /^Two processes run as node "other"/);
 });

@@ -241,7 +241,7 @@ export class Discovery {
   }
 
   /** Answers a peer's handshake. With `callback`, the peer is only checking which process has this address. */
-  async onHandshake(handshake: Handshake, callback?: Callback): Promise<HandshakeResponse> {
+  async onHandshake(handshake: Handshake, callback?: Callback, signal?: AbortSignal): Promise<HandshakeResponse> {
     const { own, confirm, ownsNodeId, isLost } = this.#options;
     const response = { handshake: own(), unreachable: "", rejection: "", original: "", isLost: false };
     if (isLost(handshake)) return { ...response, rejection: "its disk was declared lost", isLost: true };
@@ -253,7 +253,8 @@ export class Discovery {
     if (handshake.instance === own().instance) return response;
     const reach = this.#reach.check(handshake);
     const rival = await this.#record(handshake, reach);
-    const rejection = rival ? this.#reportDuplicate(handshake, rival) : "";
+    // The last handshake of a process that has ended finds its successor, which is no rival.
+    const rejection = rival && !signal?.aborted ? this.#reportDuplicate(handshake, rival) : "";
     return { ...response, unreachable: (await reach).why, rejection, original: rival?.isOriginal ? rival.address : "" };
   }
 

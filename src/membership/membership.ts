@@ -308,8 +308,8 @@ export class Membership implements MemberList, MemberService {
     return this.#listeners.add(listener);
   }
 
-  onHandshake(handshake: Handshake, callback?: Callback): Promise<HandshakeResponse> {
-    return this.#discovery.onHandshake(handshake, callback);
+  onHandshake(handshake: Handshake, callback?: Callback, signal?: AbortSignal): Promise<HandshakeResponse> {
+    return this.#discovery.onHandshake(handshake, callback, signal);
   }
 
   onBootstrap(message: BootstrapMessage, address: string): void {

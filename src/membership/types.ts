@@ -123,7 +123,8 @@ export interface MemberNet {
 
 /** Handles the requests of other nodes. */
 export interface MemberService {
-  onHandshake(handshake: Handshake, callback?: Callback): Promise<HandshakeResponse>;
+  /** @param signal Aborts when the peer no longer waits for the response. */
+  onHandshake(handshake: Handshake, callback?: Callback, signal?: AbortSignal): Promise<HandshakeResponse>;
   onBootstrap(message: BootstrapMessage, address: string): void;
   /** @throws {TailraceError} This node is not a member of that cluster, or not yet. */
   onJoin(clusterId: string, node: NodeId): JoinResponse;

@@ -127,7 +127,7 @@ export function memberService(
         callback: readCallback(request),
       }));
       checkSender(context.values.get(peerCallKey), handshake.node);
-      return handshakeResponse(await members().onHandshake(handshake, callback));
+      return handshakeResponse(await members().onHandshake(handshake, callback, context.signal));
     },
     propose: (request, context) => {
       const message = decodeRequest(context, () => readPropose(request));

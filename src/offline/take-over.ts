@@ -5,7 +5,7 @@
 import { present } from "../base/assert.ts";
 import { concurrently } from "../base/concurrently.ts";
 import type { DataFolder, GroupLog } from "../log/state/types.ts";
-import { becomeSoleVoter } from "../replica/sole-voter.ts";
+import { becomeSoleVoter, recoveryTermGap } from "../replica/sole-voter.ts";
 import { isOnlyVoter, isOwnLog, VotersSeen, votersIn } from "./check/voters.ts";
 import { visitFrom } from "./visit-log.ts";
 
@@ -23,7 +23,9 @@ export async function takeOver(folder: DataFolder, former: readonly Uint8Array[]
   const logs = [...folder.groups()]
     .flatMap((group) => folder.log(group) ?? [])
     .filter((log) => (alone ? !isOnlyVoter(log.note, [self.diskId]) : isOwnLog(log, former)));
-  await concurrently(logs, atOnce, (log) => becomeSoleVoter(log, self));
+  // Each former disk has lost a journal, whose last terms an observer may still have. Its fetch would stop the leader.
+  const skipped = alone ? 0 : former.length * recoveryTermGap;
+  await concurrently(logs, atOnce, (log) => becomeSoleVoter(log, self, log.vote.term + skipped));
   return logs.length;
 }
 

@@ -151,14 +151,21 @@ describe("nextStep()", () => {
     },
 
     {
-      name: "a wiped node comes back as another replica, which is added",
+      name: "a wiped node comes back as another replica: first the old one is removed",
       voters: abc,
+      follow: ["b", "c2"],
+      placement: abc,
+      step: remove("c"),
+    },
+    {
+      name: "then the new one is added",
+      voters: ["a", "b"],
       follow: ["b", "c2"],
       placement: abc,
       step: add("c2"),
     },
     {
-      name: "the old replica of a wiped node is removed",
+      name: "the old replica is removed if an older version has added the new one first",
       voters: [...abc, "c2"],
       follow: ["b", "c2"],
       placement: abc,
@@ -376,6 +383,7 @@ class World {
       case "add":
         assert.ok(this.#isUp(step.replica) && !this.#voters.includes(step.replica), this.name);
         assert.ok(this.#placement.includes(nodeOf(step.replica)), this.name);
+        assert.ok(!this.#voters.map(nodeOf).includes(nodeOf(step.replica)), `${this.name}: a node has one vote`);
         this.#voters = [...this.#voters, step.replica];
         break;
       case "remove":

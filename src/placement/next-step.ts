@@ -3,7 +3,7 @@
  * as Raft requires (Ongaro's thesis, section 4.1). No step reduces the number of further failures that the group can
  * tolerate:
  *
- * - A replacement adds first and removes second, so a group may briefly have one voter too many, but never one too few.
+ * - A move to another node adds first and removes second, so a group may briefly have one voter too many.
  * - Only a replica that is following and caught up is added. A replica that is down would raise the quorum without
  *   helping to reach it.
  * - A replica that is down is removed before one that is up.
@@ -18,8 +18,9 @@
  * - While the preferred leader is down, a stand-in is chosen by a hash of the group and the replica (`rankHash`). That
  *   spreads a dead node's groups over all survivors, even if the fastest survivor won every election.
  *
- * A replica is bound to its node's disk (`raft/types.ts`), so a wiped node comes back as a new replica. The new replica
- * is added in the usual way, and the old replica is then removed.
+ * A replica is bound to its node's disk (`raft/types.ts`), so a wiped node comes back as a new replica. Once that replica
+ * has caught up, the old one is removed, and then the new one is added. In the other order the node would have two votes
+ * for a moment, and the loss of its new disk would cost a group of three its majority.
  * @module
  */
 import { rankHash } from "../raft/rank-hash.ts";
@@ -78,7 +79,7 @@ export function nextStep(view: GroupView): Step | undefined {
   return (mayGrow ? add : undefined) ?? nextRemoved(view) ?? add ?? nextLeader(view);
 }
 
-/** Adds a replica that the placement names and that is not a voter yet. */
+/** Adds a replica that the placement names and that is not a voter yet, or first removes its predecessor. */
 function nextAdded(view: GroupView): Step | undefined {
   const { voters, placement, followers, alive } = view;
   const isCandidate = ({ replica, caughtUp }: FollowerView) =>
@@ -86,7 +87,10 @@ function nextAdded(view: GroupView): Step | undefined {
   for (const node of placement) {
     if (voters.some((voter) => nodeOf(voter) === node && isUp(view, voter))) continue;
     const found = followers.find((follower) => nodeOf(follower.replica) === node && isCandidate(follower));
-    if (found) return { kind: "add", replica: found.replica };
+    if (found === undefined) continue;
+    const old = voters.find((voter) => nodeOf(voter) === node);
+    if (old === undefined) return { kind: "add", replica: found.replica };
+    if (mayRemove(view, old)) return { kind: "remove", replica: old };
   }
   return undefined;
 }
@@ -100,7 +104,7 @@ function nextRemoved(view: GroupView): Step | undefined {
   return replica === undefined ? undefined : { kind: "remove", replica };
 }
 
-/** Whether the placement names the voter's node, and no newer replica on that node has replaced it. */
+/** Whether the placement names the voter's node, and an older version hasn't added a newer replica on that node. */
 function belongs(view: GroupView, voter: ReplicaId): boolean {
   const { voters, placement } = view;
   const node = nodeOf(voter);

@@ -20,7 +20,7 @@ import { TailraceError } from "../model/errors.ts";
 import { type Member, type MemberList, mayBeUp } from "../model/member.ts";
 import type { RaftEvent } from "../raft/effects.ts";
 import { type Group, isOnlyVoter } from "../raft/group.ts";
-import { type NodeId, nodeOf, type ReplicaId, replicaId } from "../raft/types.ts";
+import { type NodeId, nodeOf, replicaId } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
 import type { ReplicaGroup } from "../replica/replica-group.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
@@ -240,9 +240,10 @@ export class Reconciler {
     else {
       this.#waiting.delete(g.group);
       this.#start(g.group, async () => {
-        await this.#takeStep(found, step);
+        await this.#takeStep(found, step, wanted);
         // A group that still lacks voters continues at once. Removals wait for a round, which reads the placement again.
-        if (step.kind === "add" && g.log.voters.length < wanted.placement.length) this.#waiting.set(g.group, wanted);
+        const lacksVoters = step.kind !== "transfer" && g.log.voters.length < wanted.placement.length;
+        if (lacksVoters) this.#waiting.set(g.group, wanted);
       });
     }
     if (view) return;
@@ -333,13 +334,11 @@ export class Reconciler {
     return undefined;
   }
 
-  async #takeStep(found: ReplicaGroup, step: Step): Promise<void> {
+  async #takeStep(found: ReplicaGroup, step: Step, { placement }: Wanted): Promise<void> {
     const { logger, clock, canLead, replaced } = this.#options;
     const voters = found.state?.log.voters ?? [];
     const what = { streamId: found.group, step: step.kind, replica: "replica" in step ? step.replica : step.to };
-    // Two voters are on the same node only while a new replica is replacing the old one.
-    const isOther = (voter: ReplicaId) => voter !== what.replica && nodeOf(voter) === nodeOf(what.replica);
-    const isReplacement = step.kind !== "transfer" && voters.some(isOther);
+    const isReplacement = step.kind === "remove" && placement.includes(nodeOf(step.replica));
     switch (step.kind) {
       case "add":
         await found.change([...voters, step.replica]);
@@ -417,16 +416,11 @@ export class Reconciler {
   }
 }
 
-/**
- * The log line for a step.
- * @param isReplacement Whether the step adds or removes one of two voting replicas on the same node. A node has two
- *   after it was wiped or lost its log.
- */
+/** @param isReplacement Whether the step removes the old replica of a node that was wiped or has lost its log. */
 function stepMessage(group: number, step: Step, isReplacement: boolean): string {
   const of = group === metaGroup ? "the cluster" : `the stream with id ${group}`;
   if (step.kind === "transfer") return `${nodeOf(step.to)} now leads ${of}`;
   const node = nodeOf(step.replica);
-  if (step.kind === "remove")
-    return `${isReplacement ? `The old replica of ${node}` : node} is no longer a voter of ${of}`;
-  return `${isReplacement ? `${node} came back without its data: its new replica` : node} is now a voter of ${of}`;
+  if (step.kind === "add") return `${node} is now a voter of ${of}`;
+  return `${isReplacement ? `${node} came back without its data: its old replica` : node} is no longer a voter of ${of}`;
 }

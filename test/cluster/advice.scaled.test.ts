@@ -8,6 +8,7 @@ import type { ClusterNode } from "../support/cluster-node.ts";
 import { longTest } from "../support/long.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
+import { untilReplaced } from "./support/spoil-meta.ts";
 
 const options = { timeout: 240_000 };
 const streams = Array.from({ length: 10 }, (_, at) => `s${at}`);
@@ -20,8 +21,7 @@ longTest("with three of five nodes left, one on a new disk, status names only th
     for (const stream of streams) await client.services.log.append({ stream, records: [{}] });
     await replaceDisk(b);
     await b.ready();
-    const replaced = "The old replica of b is no longer a voter of the cluster";
-    await until(() => cluster.nodes.some(({ output }) => output.includes(replaced)));
+    await untilReplaced(cluster, b);
     await statusWith(a, /nothing is wrong\n\n.*BEHIND\n(.* -\n){5}/);
 
     await cluster.end("SIGKILL");

@@ -40,8 +40,8 @@ describe("a node's disk", () => {
         );
         // The replacement is logged and counted once for each log in which the node voted: the stream and `_meta`.
         for (const of of ["the cluster", "the stream with id \\d+"]) {
-          await untilLogged(cluster, `${node.id} came back without its data: its new replica is now a voter of ${of}`);
-          await untilLogged(cluster, `The old replica of ${node.id} is no longer a voter of ${of}`);
+          const removed = `${node.id} came back without its data: its old replica is no longer a voter of ${of}`;
+          await untilLogged(cluster, `${removed}[^]*${node.id} is now a voter of ${of}`);
         }
         await until(async () => (await replaced(cluster)) === 2);
       });

@@ -469,3 +469,38 @@ directed("a node that joins during a recovery is not excluded", { voters: 3 }, a
   assert.equal(machine.rejection, undefined);
   assert.deepEqual((await operator.cure()).cluster.voters, ["a", "b", "c"]);
 });
+
+directed("a node that loses its disk at every start never costs the majority", { voters: 3 }, async (stage) => {
+  const { app, operator, scene } = stage;
+  const machine = scene.cluster.machineOf("c");
+  app.feed("s", { count: 3 });
+  await Promise.all(scene.loops);
+  for (let upMs = 250; upMs < 3_000; upMs += 250) {
+    await machine.switchOff();
+    operator.wipe(machine);
+    machine.switchOn();
+    await scene.world.sleep(upMs);
+    machine.kill();
+  }
+});
+
+directed("an only voter that has lost its journal repeats no term", { observers: 1 }, async (stage) => {
+  const { app, operator, scene } = stage;
+  const voter = scene.cluster.machineOf("a");
+  app.feed("s", { count: 10, ...large });
+  await Promise.all(scene.loops);
+  for (let round = 0; round < 2; round++) {
+    await voter.stop();
+    await operator.cure();
+    // Only the journal and the observer have the batches of this term.
+    await app.client.services.streams.updateStream({ name: "s", settings: { retentionAgeS: 1_000_000n } });
+    await scene.world.sleep(1_000);
+    voter.kill();
+    await voter.switchOff();
+    for (const { node, content } of filesOf(voter, "journal")) node.corrupt(0, new Uint8Array(content.length));
+    scene.ledger.hasDamage = true;
+    assert.ok(await operator.commands.repair(voter));
+    voter.switchOn();
+    await operator.cure();
+  }
+});

@@ -38,9 +38,7 @@ export async function corruptMeta(cluster: Cluster, node: ClusterNode, corrupt: 
   const metrics = await (await fetch(`${node.url}/metrics`)).text();
   assert.match(metrics, /^tailrace_replicas_renewed_total 1$/m);
   for (const name of ["_meta", ...streams]) await agreed(cluster.nodes, name);
-  // The node's old replica must be gone. If it were still a voter, the next loss would cost the majority.
-  const replaced = `The old replica of ${node.id} is no longer a voter of the cluster`;
-  await until(() => cluster.nodes.some(({ output }) => output.includes(replaced)));
+  await untilReplaced(cluster, node);
   // Only a voter can lead, so this shows that the node is a voter again.
   await lead(node, "_meta");
 }
@@ -69,4 +67,12 @@ export async function segmentOfMeta({ data }: ClusterNode): Promise<string> {
   const filled = () => files().find((file) => fs.statSync(file).size > 4096);
   await until(() => filled() !== undefined);
   return filled() ?? "";
+}
+
+/** Waits until a node's new replica has the vote of its old one in the cluster. */
+export async function untilReplaced(cluster: Cluster, { id }: ClusterNode): Promise<void> {
+  const removed = `${id} came back without its data: its old replica is no longer a voter of the cluster`;
+  const outputs = () => cluster.nodes.map(({ output }) => output);
+  await until(() => outputs().some((output) => output.includes(removed)));
+  await until(() => outputs().some((output) => output.includes(`${id} is now a voter of the cluster`)));
 }

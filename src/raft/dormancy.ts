@@ -2,7 +2,7 @@
  * Groups that have a leader only on demand. Their idle replicas are *dormant*: they have no state in the core. To Raft,
  * sleeping and waking are a stop and a restart of one replica, so elections and commits keep their rules.
  * - A replica looks for a leader only while it *needs* one. Otherwise it is *parked*: a follower without a timer.
- * - The driver decides when a replica sleeps, because only it knows whether the log is at rest (`replica/sleep-rounds.ts`).
+ * - The driver decides when a replica sleeps, because only it knows whether the log is at rest (`replica/dormancy.ts`).
  * @module
  */
 import { type Group, isUnanswered, type LeaderRole, upstreamOf } from "./group.ts";

@@ -19,13 +19,13 @@ import type { FirstVotes } from "../raft/group.ts";
 import type { GroupInput, Hello, Input } from "../raft/inputs.ts";
 import { RaftNode } from "../raft/node.ts";
 import type { BatchInfo, FollowerMessage, LeaderMessage, NodeId, RaftCall, ReplicaId } from "../raft/types.ts";
+import { SleepRounds } from "./dormancy.ts";
 import type { RaftDriverOptions } from "./driver-options.ts";
+import { PeerSpace } from "./full-disks.ts";
 import { createdGroup, loadGroup, storedVoters } from "./load-group.ts";
 import { receive, runLogEffect } from "./log-effects.ts";
 import type { StoredRange } from "./peer-net.ts";
-import { PeerSpace } from "./peer-space.ts";
 import { type GroupDriver, ReplicaGroup } from "./replica-group.ts";
-import { SleepRounds } from "./sleep-rounds.ts";
 
 type GroupEffect = Exclude<
   Effect,

@@ -42,9 +42,9 @@ import { controlKinds } from "../wire/control-kinds.ts";
 import { ControlProposal } from "./control-proposal.ts";
 import { beforeOf, nameOf, replicaOf } from "./core-batch.ts";
 import type { RaftDriverOptions } from "./driver-options.ts";
+import type { PeerSpace } from "./full-disks.ts";
 import type { LoadedGroup } from "./load-group.ts";
 import { moveBase } from "./move-base.ts";
-import type { PeerSpace } from "./peer-space.ts";
 import { isCorruption, NotLeaderError, OutcomeUnknownError, RejectedError } from "./replica-errors.ts";
 import type { Consensus, FailedRepair, Leadership, ReplicaMachine } from "./types.ts";
 

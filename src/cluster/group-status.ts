@@ -62,7 +62,10 @@ export function isResting(replica: ReplicaGroup | undefined): replica is Replica
   if (!replica?.isOnDemand) return false;
   const { state } = replica;
   if (state === undefined) return true;
-  return !isLed(state) && (state.role.kind === "follower" || (replica.hasJustWoken && isCampaigning(state)));
+  return (
+    !isLed(state) &&
+    (state.role.kind === "follower" || (replica.driver.dormancy.hasJustWoken(replica) && isCampaigning(state)))
+  );
 }
 
 /** The followers of a group. Empty unless this node leads it. */

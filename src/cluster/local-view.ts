@@ -203,7 +203,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
     if (meta && !isLed(meta)) tally.leaderless(metaGroup, metaName, meta.log.voters);
     await this.#visitStreams((stream) => {
       counts[isSystemName(stream.creation.name) ? "systemStreams" : "streams"] += 1;
-      if (!driver.hasDormancy || driver.core.group(stream.id) || sweep.lacks(stream)) stored.push(stream);
+      if (!driver.dormancy.isAllowed || driver.core.group(stream.id) || sweep.lacks(stream)) stored.push(stream);
       const replica = driver.group(stream.id);
       const closed = replica?.state ? undefined : folder.log(stream.id);
       if (isResting(replica)) {
@@ -280,7 +280,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
   /** The lag that no other node can report, because none expects a fetch from this node. */
   #ownLag(stored: readonly StoredStream[], { role }: Member): ServerLag | undefined {
     const { driver, sweep, clock } = this.#options;
-    if (driver.hasDormancy) {
+    if (driver.dormancy.isAllowed) {
       const behind = stored.filter((stream) => sweep.lacks(stream));
       return behind[0] && { stream: behind[0].creation.name, reason: "catching_up", streams: behind.length };
     }
@@ -331,7 +331,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
       const group = driver.core.group(id);
       const replica = group && driver.group(id);
       // The followers of a group that is waking may not fetch yet. One that is behind reports that itself.
-      const log = replica?.hasJustWoken ? undefined : replica?.log;
+      const log = replica?.driver.dormancy.hasJustWoken(replica) ? undefined : replica?.log;
       const serves = group && (group.role.kind === "leader" || group.pendingFetches.size > 0);
       return log && serves ? [{ name, group, log, placement }] : [];
     };

@@ -59,8 +59,8 @@ export function metricsSource(dependencies: MetricsDependencies): ClusterFacts {
       }
       return count;
     },
-    dormant: () => (driver.hasDormancy ? driver.groupCount - driver.core.groupCount : 0),
-    queued: () => (driver.hasDormancy ? sweep.queue.size : 0),
+    dormant: () => (driver.dormancy.isAllowed ? driver.groupCount - driver.core.groupCount : 0),
+    queued: () => (driver.dormancy.isAllowed ? sweep.queue.size : 0),
     underReplicated: async () => (await underReplicated()).length,
     counts: () => watch,
     self: driver.options.node,

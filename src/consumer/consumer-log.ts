@@ -86,7 +86,7 @@ export class ConsumerLog {
 
   /** Removes the state of deleted streams from the files of `_consumers` (see `KeyedLog.purge`). */
   purge(stream: LocalStream, replica: Replica): Promise<void> {
-    return this.#logOf(stream).purge(replica.base.offset, () => stream.changes.seal());
+    return this.#logOf(stream).purge(replica.storage.base.offset, () => stream.changes.seal());
   }
 
   #logOf(stream: Stream): KeyedLog {

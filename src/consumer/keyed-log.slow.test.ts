@@ -68,7 +68,7 @@ describe("a keyed log", () => {
     const stream = await systemStream();
     let obsolete = "";
     const [log, other] = [keyedLog(stream, { isObsolete: (key) => key === obsolete }), keyedLog(stream)];
-    const baseOffset = () => stream.log.replica?.base.offset ?? 0;
+    const baseOffset = () => stream.log.replica?.storage.base.offset ?? 0;
     const purge = () => log.purge(baseOffset(), () => stream.changes.seal());
     for (const key of "abcd") await put(log, key, "1");
     obsolete = "d";

@@ -35,7 +35,7 @@ export function startPurges(context: NodeContext, storage: Storage, streams: Loc
     const nowMicros = context.time.correctedMicros();
     const [stream] = streams.list({ prefix: consumersName, limit: 1 }).streams;
     const replica = stream?.log.replica;
-    if (stream === undefined || replica?.leadership.kind !== "here") return;
+    if (stream === undefined || replica?.status.leadership.kind !== "here") return;
     if (Math.abs(nowMicros - checkedMicros) < consumersCheckMicros) return;
     if (Math.abs(nowMicros - (await baseMicrosOf(replica))) >= purgeIntervalMicros) {
       if (folder.noSpace) throw folder.noSpace;

@@ -68,7 +68,7 @@ export class FollowerSession implements StreamReader, BatchReader {
     if (this.#isEnded) return;
     for (const message of messages) {
       if (endsFetch(message)) this.#pieces.drop(message.group);
-      const isUnread = message.kind === "ack" && this.#options.driver.group(message.group)?.checkUnread();
+      const isUnread = message.kind === "ack" && this.#options.driver.dormancy.checkUnread(message.group);
       this.#unsent.push(isUnread ? { ...message, isUnread } : message);
     }
     if (this.#unsent.length > smallMax) this.end();
@@ -137,7 +137,7 @@ export class FollowerSession implements StreamReader, BatchReader {
     this.#options.clock.atTurnEnd(() => {
       this.#isFlushDue = false;
       if (!this.#call.isWritable || (this.#unsent.length === 0 && this.#receipt === 0)) return;
-      this.#call.write(encodeRequest(this.#unsent, this.#receipt, this.#options.driver.space.isAtReserve));
+      this.#call.write(encodeRequest(this.#unsent, this.#receipt, this.#options.driver.fullDisks.isAtReserve));
       this.#unsent = [];
       this.#receipt = 0;
     });

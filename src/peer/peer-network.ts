@@ -119,7 +119,7 @@ export class PeerNetwork implements PeerNet {
     const { clusterId, node: nodeId } = this.#options;
     const epochs = epochsMessage(this.#options.epochs?.());
     await this.#reach(to)?.service.call(
-      { clusterId, nodeId, calls: calls.map(callMessage), atReserve: this.#driver().space.isAtReserve, epochs },
+      { clusterId, nodeId, calls: calls.map(callMessage), atReserve: this.#driver().fullDisks.isAtReserve, epochs },
       { timeoutMs: callTimeoutMs },
     );
   }

@@ -65,7 +65,7 @@ export class PeerSessions {
         this.#checkReplica(from);
       }
       this.#checkAdmitted(nodeId, read);
-      this.#driver().space.reported(nodeId, atReserve);
+      this.#driver().fullDisks.reported(nodeId, atReserve);
       this.#driver().called(nodeId, read);
       return {};
     },
@@ -128,7 +128,7 @@ export class PeerSessions {
     return {
       onMessage(request) {
         const { messages, receipt, atReserve } = decodeRequest(request);
-        driver.space.reported(hello.from, atReserve);
+        driver.fullDisks.reported(hello.from, atReserve);
         if (receipt > 0) outbox.receipt(receipt);
         for (const message of messages) {
           if (endsFetch(message)) outbox.drop(message.group);

@@ -117,7 +117,7 @@ export class DormantSweep {
     const { clock } = driver.options;
     this.#updatePeers();
     this.nextLeader = nextLeaders((replica) => this.#isLive(replica));
-    if (!driver.hasDormancy || !streams.isCurrent()) return;
+    if (!driver.dormancy.isAllowed || !streams.isCurrent()) return;
     const nowMs = clock.monotonicMs();
     this.#firstAtMs ??= nowMs;
     if (!this.hasSwept && !this.#isLate && nowMs >= this.#firstAtMs + firstAnswerMaxMs) {

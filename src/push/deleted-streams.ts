@@ -77,8 +77,8 @@ export class DeletedStreams {
     const startIndex = this.#readIndex ?? Math.min(this.#firstIndex, ...counted);
     const deletions = all.length === 0 ? [] : await local.meta.deletions(startIndex);
     const meta = present(local.get(metaName).log.replica, "every node has the catalogue");
-    const trimmedIndex = startIndex < meta.base.index ? Math.min(meta.base.index, endIndex) : 0;
-    const scan = { trimmedIndex, lastSegmentIndex: meta.segmentSizes().at(-1)?.firstIndex ?? 0, endIndex };
+    const trimmedIndex = startIndex < meta.storage.base.index ? Math.min(meta.storage.base.index, endIndex) : 0;
+    const scan = { trimmedIndex, lastSegmentIndex: meta.storage.segmentSizes().at(-1)?.firstIndex ?? 0, endIndex };
     const results = await Promise.allSettled(
       all.map(({ dispatcher, orphans }) => {
         const losses: Loss[] = [];

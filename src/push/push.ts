@@ -100,7 +100,7 @@ export class Push {
   /** The subscriptions for which this node sends. */
   reports(): SubscriptionReport[] {
     const term = this.#term;
-    if (term === undefined || term.number !== this.#log?.log.replica?.leadingTerm) return [];
+    if (term === undefined || term.number !== this.#log?.log.replica?.status.leadingTerm) return [];
     return term.sender.names.flatMap((name) => term.sender.report(name) ?? []);
   }
 
@@ -161,11 +161,11 @@ export class Push {
   /** The sender of the current term. Undefined if this node doesn't lead. */
   #enter(log: LocalStream): Term | undefined {
     const host = this.#host;
-    const number = log.log.replica?.leadingTerm;
+    const number = log.log.replica?.status.leadingTerm;
     if (this.#term?.number === number) return this.#term;
     this.#leave();
     if (host === undefined || number === undefined) return undefined;
-    const maySend = () => this.#isSending && log.log.replica?.leadingTerm === number;
+    const maySend = () => this.#isSending && log.log.replica?.status.leadingTerm === number;
     const sender = new Sender({ ...this.#options, ...host, log, maySend, memory: this.#memory }, this.#subscriptions);
     const term = { number, sender, started: sender.start() };
     this.#term = term;

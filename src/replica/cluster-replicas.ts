@@ -78,7 +78,7 @@ export class ClusterReplicas implements Replicas {
   }
 
   allowDormancy(): void {
-    this.#options.driver.allowDormancy();
+    this.#options.driver.dormancy.allow();
   }
 
   isLeftToOthers({ id, nodes }: Pick<StoredStream, "id" | "nodes">): boolean {

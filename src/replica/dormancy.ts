@@ -1,46 +1,139 @@
 /**
- * Puts the idle replicas of a node to sleep. A round visits only the replicas that are awake.
+ * Puts the idle replicas of a node to sleep. A dormant replica keeps its log and its readers, but has no state in the
+ * core. A request for a leader wakes it. A round visits only the replicas that are awake.
  * See also: when a replica is idle, and what it must not forget (`raft/dormancy.ts`).
  * @module
  */
 import { every } from "../base/every.ts";
+import { sleepAtMost } from "../base/sleep.ts";
+import { Waker } from "../base/waker.ts";
 import type { Timer } from "../host/clock.ts";
-import type { GroupDriver } from "./replica-group.ts";
+import { diskOf } from "../raft/types.ts";
+import type { GroupDriver, ReplicaGroup } from "./replica-group.ts";
 
 /** Rounds in each `quietMs`. */
 const roundsPerQuiet = 10;
 /** A round ends after this many replicas have fallen asleep, and the next one follows soon. */
 const sleepsMax = 200;
 const continueMs = 10;
+/** Enough for a wake that waits behind hundreds of others, or has to repeat its election. */
+const justWokenMs = 5_000;
+/** A new stream gets its first reader within this time, and a reader that polls comes back. */
+const readerReturnsMs = 250;
+/** A replica with uncommitted batches seeks a leader for ever, and would hold up retention and the archive. */
+const findLeaderMaxMs = 30_000;
 
-export class SleepRounds {
+export class Dormancy {
   readonly #driver: GroupDriver;
-  readonly #timer: Timer;
+  /** Only replicas that are awake. */
+  readonly #times = new WeakMap<ReplicaGroup, { readonly wokeAtMs: number; readAtMs: number }>();
+  /** For dormant replicas that aren't current yet: a bit for each voter whose log has ended at the same place. */
+  readonly #sameEnds = new WeakMap<ReplicaGroup, number>();
+  #timer: Timer | undefined;
+  #changes = 0;
 
   constructor(driver: GroupDriver) {
     this.#driver = driver;
+  }
+
+  get isAllowed(): boolean {
+    return this.#timer !== undefined;
+  }
+
+  /** From now on idle replicas sleep, and new ones begin dormant. */
+  allow(): void {
+    const driver = this.#driver;
+    if (this.isAllowed || driver.isStopped) return;
     const { clock, settings } = driver.options;
     let hasMore = false;
     const pauseMs = () => (hasMore ? continueMs : settings.quietMs / roundsPerQuiet);
     this.#timer = every(clock, pauseMs, () => {
       hasMore = this.#round();
     });
+    driver.submit({ kind: "allowDormancy" });
   }
 
   stop(): void {
-    this.#timer.cancel();
+    this.#timer?.cancel();
+  }
+
+  /** A number above those of all earlier calls. */
+  nextChange(): number {
+    this.#changes += 1;
+    return this.#changes;
+  }
+
+  woke(replica: ReplicaGroup): void {
+    const nowMs = this.#nowMs;
+    this.#times.set(replica, { wokeAtMs: nowMs, readAtMs: nowMs });
+  }
+
+  slept(replica: ReplicaGroup): void {
+    this.#times.delete(replica);
+    this.#sameEnds.delete(replica);
+    replica.lastChange = this.nextChange();
+  }
+
+  /** Whether a replica has woken so recently that its group may still be electing, or its followers still waking. */
+  hasJustWoken(replica: ReplicaGroup): boolean {
+    const times = this.#times.get(replica);
+    return replica.isOnDemand && times !== undefined && this.#nowMs < times.wokeAtMs + justWokenMs;
+  }
+
+  /** Whether no reader, and no other replica, has lately depended on a group's replica. */
+  checkUnread(group: number): boolean {
+    const replica = this.#driver.group(group);
+    const [times, nowMs] = [replica && this.#times.get(replica), this.#nowMs];
+    if (replica === undefined || times === undefined) return false;
+    if (replica.machine?.wasRead?.() || replica.state?.pendingFetches.size) times.readAtMs = nowMs;
+    return nowMs > times.readAtMs + readerReturnsMs;
+  }
+
+  /** See `Consensus.findLeader`. */
+  async findLeader(replica: ReplicaGroup): Promise<void> {
+    replica.seekLeader();
+    if (replica.leadership.kind !== "unknown" || replica.hasEnded) return;
+    const waker = new Waker();
+    const stop = replica.onRole(() => {
+      if (replica.leadership.kind !== "unknown" || replica.isDormant || replica.hasEnded) waker.wake();
+    });
+    await sleepAtMost(this.#driver.options.clock, waker, findLeaderMaxMs);
+    stop();
+  }
+
+  /**
+   * Notes that the log on another disk has ended where the replica's does, at some time since this process started. If
+   * that is so for all voters, the replica has all that was committed before the start, and can be read without an
+   * election.
+   */
+  sameEndOn(replica: ReplicaGroup, disk: string): void {
+    // An empty log also equals that of a new replica, which says nothing about the voter that it replaces.
+    if (replica.wasCurrent || !replica.isDormant || replica.hasUncommitted || replica.last.term === 0) return;
+    // An old disk may only seem to be the sole voter.
+    if (replica.gate && replica.isSoleVoter) return;
+    const { voters, self } = replica;
+    let same = this.#sameEnds.get(replica) ?? 0;
+    for (const [at, voter] of voters.entries()) if (voter === self || diskOf(voter) === disk) same |= 1 << at;
+    // rule all-voters-confirm-the-end: the voter that is missing may be the only one left with later batches
+    replica.wasCurrent = same === 2 ** voters.length - 1;
+    if (replica.wasCurrent) this.#sameEnds.delete(replica);
+    else this.#sameEnds.set(replica, same);
+  }
+
+  get #nowMs(): number {
+    return this.#driver.options.clock.monotonicMs();
   }
 
   /** Returns whether more replicas may be idle. */
   #round(): boolean {
     const driver = this.#driver;
     const { core } = driver;
-    const { clock, settings } = driver.options;
-    const nowMs = clock.monotonicMs();
+    const { settings } = driver.options;
+    const nowMs = this.#nowMs;
     let sleeps = 0;
     for (const g of core.groups()) {
       const replica = driver.group(g.group);
-      const lingers = core.groupCount <= settings.lingeringMaxGroups && replica?.isClosed === false;
+      const lingers = core.groupCount <= settings.lingeringMaxGroups && !replica?.machine?.isClosed;
       if (core.isIdle(g, nowMs, lingers ? settings.lingerMs : 0) && replica?.sleep()) sleeps += 1;
       if (sleeps === sleepsMax) return true;
     }

@@ -158,7 +158,7 @@ function write(replica: ReplicaGroup, effect: EffectOf<"write">): void {
     const options = changes ? { note: encodeVoters(changes.map(replicaOf)), trace, freesSpace } : { trace, freesSpace };
     log.appendStored(batch.verified, options).catch((error: unknown) => {
       batchRejected(replica, error, { kind: "writeRejected", generation });
-      if (error instanceof NoSpaceError) replica.stuck();
+      if (error instanceof NoSpaceError) replica.driver.fullDisks.stuck(replica);
     });
   }
 }

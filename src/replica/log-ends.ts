@@ -40,7 +40,7 @@ export function reportEnds(driver: RaftDriver, { since, fromGroup }: EndsRequest
   changed.sort((a, b) => a.group - b.group);
   return {
     disk: `${options.node}/${options.disk}`,
-    cursor: { startedMicros, change: driver.nextChange() },
+    cursor: { startedMicros, change: driver.dormancy.nextChange() },
     ends: changed.slice(0, maxCount).map(({ group, last }) => ({ group, ...last })),
     nextGroup: changed[maxCount]?.group,
   };

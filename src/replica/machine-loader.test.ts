@@ -109,9 +109,14 @@ describe("MachineLoader", () => {
     const counts: number[] = [];
     const machine: GroupMachine = {
       ...idleMachine,
-      addProduced: ({ index }) => {
-        uncommitted.add(index);
-        counts.push(uncommitted.size);
+      records: {
+        restoreProducers() {},
+        restoreWriterSequence() {},
+        applyClose() {},
+        addProduced: ({ index }) => {
+          uncommitted.add(index);
+          counts.push(uncommitted.size);
+        },
       },
       committed: (end) => {
         for (const index of uncommitted) if (index < end) uncommitted.delete(index);

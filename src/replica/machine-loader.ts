@@ -94,7 +94,7 @@ export class MachineLoader {
   /** Like `loadProducers`, for a log that has never had records. */
   beginProducers(): void {
     if (this.hasProducers) return;
-    this.#machine.restoreProducers([]);
+    this.#machine.records?.restoreProducers([]);
     this.hasProducers = true;
   }
 
@@ -133,14 +133,14 @@ export class MachineLoader {
       const checkpoint = await this.#log.lastCheckpoint();
       check();
       const { producers, writerSequence } = decodeStoredCheckpoint(checkpoint);
-      this.#machine.restoreProducers(producers);
+      this.#machine.records?.restoreProducers(producers);
       let sequencedAt: number | undefined;
       for await (const header of this.#log.headers(checkpoint.index + 1)) {
         check();
         if (hasFlag(header, BatchFlag.writerSequence)) sequencedAt = header.index;
         if (!header.producer) continue;
         // rule restore-producers: otherwise a retry of a batch since the checkpoint would not be seen as a duplicate
-        this.#machine.addProduced(header);
+        this.#machine.records?.addProduced(header);
         // Commit along the way: the machine keeps an undo entry for each uncommitted change, and a segment may have
         // millions of batches. Other batches don't need it, and in `_meta` each call runs all listeners.
         this.committed(this.#log.commit.index);
@@ -148,7 +148,7 @@ export class MachineLoader {
       const sequenced = sequencedAt === undefined ? undefined : await this.#batchAt(sequencedAt);
       check();
       // rule restore-writer-sequence: otherwise a new leader would accept a sequence that is not the highest
-      this.#machine.restoreWriterSequence?.(sequenced ? writerSequenceOf(sequenced.payload) : writerSequence);
+      this.#machine.records?.restoreWriterSequence(sequenced ? writerSequenceOf(sequenced.payload) : writerSequence);
       this.hasProducers = true;
     } finally {
       this.#slots.release();
@@ -157,7 +157,7 @@ export class MachineLoader {
 
   forgetProducers(): void {
     this.hasProducers = false;
-    this.#machine.forgetProducers();
+    this.#machine.forgetProducers?.();
   }
 
   /** Restores the newest committed checkpoint, because readers may see only committed state. */
@@ -199,14 +199,14 @@ export class MachineLoader {
     if (truncations !== this.#truncations) return;
     this.#hasSkipped = false;
     // rule load-finds-close: otherwise a stream would be open again after a restart
-    if (last && isFinal(last)) this.#machine.closedBy?.(last);
+    if (last && isFinal(last)) this.#machine.records?.applyClose(last);
   }
 
   async #readFrom(index: number): Promise<void> {
     const truncations = this.#truncations;
     const { durableEnd, appliedEnd } = this.#log;
     if (index < durableEnd.index && !this.#machine.needsRecords) {
-      this.#hasSkipped = this.#machine.closedBy !== undefined;
+      this.#hasSkipped = this.#machine.records !== undefined;
       for await (const control of this.#log.controlBatches(index)) {
         if (truncations !== this.#truncations) return;
         this.#applyBatch(control, control.payload);

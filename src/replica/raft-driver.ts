@@ -19,9 +19,9 @@ import type { FirstVotes } from "../raft/group.ts";
 import type { GroupInput, Hello, Input } from "../raft/inputs.ts";
 import { RaftNode } from "../raft/node.ts";
 import type { BatchInfo, FollowerMessage, LeaderMessage, NodeId, RaftCall, ReplicaId } from "../raft/types.ts";
-import { SleepRounds } from "./dormancy.ts";
+import { Dormancy } from "./dormancy.ts";
 import type { RaftDriverOptions } from "./driver-options.ts";
-import { PeerSpace } from "./full-disks.ts";
+import { FullDisks } from "./full-disks.ts";
 import { createdGroup, loadGroup, storedVoters } from "./load-group.ts";
 import { receive, runLogEffect } from "./log-effects.ts";
 import type { StoredRange } from "./peer-net.ts";
@@ -48,7 +48,8 @@ const sharedVotersMax = 4096;
 export class RaftDriver implements GroupDriver {
   readonly core: RaftNode;
   readonly options: RaftDriverOptions;
-  readonly space: PeerSpace;
+  readonly dormancy: Dormancy = new Dormancy(this);
+  readonly fullDisks: FullDisks;
   /** Tells this process from the node's earlier ones, even if its data folder was restored from an older copy. */
   readonly startedMicros: number;
   /** Called if a dormant replica can't be loaded. It stays dormant, unless the callback closes it. */
@@ -58,8 +59,6 @@ export class RaftDriver implements GroupDriver {
   readonly #groups = new Map<number, ReplicaGroup>();
   readonly #opening = new Semaphore(openingMax);
   readonly #sharedVoters = new Map<string, readonly ReplicaId[]>();
-  #sleepRounds: SleepRounds | undefined;
-  #changes = 0;
   #inputs: Input[] = [];
   #isRunning = false;
   #isScheduled = false;
@@ -72,18 +71,7 @@ export class RaftDriver implements GroupDriver {
     const isDormant = (group: number) => this.#groups.get(group)?.isDormant === true;
     const isOpening = (group: number) => this.#groups.get(group)?.isOpening === true;
     this.core = new RaftNode({ settings: options.settings, random: options.random, isDormant, isOpening });
-    this.space = new PeerSpace(this.core, options);
-  }
-
-  /** From now on idle replicas sleep, and new ones begin dormant. */
-  allowDormancy(): void {
-    if (this.#sleepRounds || this.#isStopped) return;
-    this.#sleepRounds = new SleepRounds(this);
-    this.submit({ kind: "allowDormancy" });
-  }
-
-  get hasDormancy(): boolean {
-    return this.#sleepRounds !== undefined;
+    this.fullDisks = new FullDisks(this.core, options);
   }
 
   /** Adds a group with a local log. It takes part in replication once `open` has run, or something has woken it. */
@@ -147,12 +135,6 @@ export class RaftDriver implements GroupDriver {
     return !this.#isRunning && this.#inputs.length === 0;
   }
 
-  /** A number above those of all earlier calls. */
-  nextChange(): number {
-    this.#changes += 1;
-    return this.#changes;
-  }
-
   /** The voters according to a log. Equal sets are the same array, so they cost no memory for each replica. */
   votersOf({ note }: GroupLog, self: ReplicaId): readonly ReplicaId[] {
     const key = self + String.fromCharCode(...note);
@@ -193,7 +175,7 @@ export class RaftDriver implements GroupDriver {
   stop(): void {
     this.#isStopped = true;
     this.#timer?.cancel();
-    this.#sleepRounds?.stop();
+    this.dormancy.stop();
     for (const replica of this.#groups.values()) replica.end("the node stopped");
   }
 

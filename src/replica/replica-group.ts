@@ -1,7 +1,7 @@
 /**
  * The consensus of one Raft group: connects the Raft core, the group's log and the pending requests. Only the leader
  * serves requests. Other replicas reject them, and name the leader if they know it.
- * A dormant replica keeps its log and its readers, but has no state in the core. A request for a leader wakes it.
+ * See also: sleeping and waking (`dormancy.ts`), disks at their reserve (`full-disks.ts`).
  * @module
  */
 
@@ -9,8 +9,6 @@ import { present } from "../base/assert.ts";
 import { sameBytes } from "../base/bytes.ts";
 import { Listeners } from "../base/listeners.ts";
 import { none, orNone, pushed } from "../base/lists.ts";
-import { sleepAtMost } from "../base/sleep.ts";
-import { Waker } from "../base/waker.ts";
 import type { Timer } from "../host/clock.ts";
 import { noteMaxBytes } from "../log/format/format.ts";
 import type { AppendedBatch, GroupLog, LogPosition, Proposal, StateMachine } from "../log/state/types.ts";
@@ -19,7 +17,6 @@ import { type BatchHeader, BatchKind } from "../model/batch.ts";
 import { votersAtReserve } from "../model/disk-advice.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
 import { limitExceeded } from "../model/errors.ts";
-import { metaGroup } from "../model/stream-name.ts";
 import type { Effect } from "../raft/effects.ts";
 import { expectedLeader } from "../raft/first-election.ts";
 import type { Group } from "../raft/group.ts";
@@ -30,7 +27,6 @@ import type { RaftNode } from "../raft/node.ts";
 import {
   type Batch,
   type BatchInfo,
-  diskOf,
   type LeaderMessage,
   type LogEnd,
   type NodeId,
@@ -41,8 +37,9 @@ import { decodeVoters, encodeCheckpoint, encodeVoters } from "../wire/checkpoint
 import { controlKinds } from "../wire/control-kinds.ts";
 import { ControlProposal } from "./control-proposal.ts";
 import { beforeOf, nameOf, replicaOf } from "./core-batch.ts";
+import type { Dormancy } from "./dormancy.ts";
 import type { RaftDriverOptions } from "./driver-options.ts";
-import type { PeerSpace } from "./full-disks.ts";
+import type { FullDisks } from "./full-disks.ts";
 import type { LoadedGroup } from "./load-group.ts";
 import { moveBase } from "./move-base.ts";
 import { isCorruption, NotLeaderError, OutcomeUnknownError, RejectedError } from "./replica-errors.ts";
@@ -70,14 +67,13 @@ export interface HeldBatches {
 export interface GroupDriver {
   readonly core: RaftNode;
   readonly options: RaftDriverOptions;
-  readonly space: PeerSpace;
+  readonly dormancy: Dormancy;
+  readonly fullDisks: FullDisks;
   readonly isStopped: boolean;
-  readonly hasDormancy: boolean;
   readonly isAtRest: boolean;
   repairFailed(replica: ReplicaGroup, failed: FailedRepair): void;
   group(group: number): ReplicaGroup | undefined;
   wake(replica: ReplicaGroup): void;
-  nextChange(): number;
   votersOf(log: GroupLog, self: ReplicaId): readonly ReplicaId[];
   submit(input: Input): void;
   submitLater(group: number, input: GroupInput): void;
@@ -88,14 +84,6 @@ export interface GroupDriver {
   sleep(ms: number): Promise<void>;
 }
 
-/** Enough for a wake that waits behind hundreds of others, or has to repeat its election. */
-const justWokenMs = 5_000;
-/** A new stream gets its first reader within this time, and a reader that polls comes back. */
-const readerReturnsMs = 250;
-/** A replica with uncommitted batches seeks a leader for ever, and would hold up retention and the archive. */
-const findLeaderMaxMs = 30_000;
-/** How long a leader that has left because of a full disk stays the next time, if other disks seem to be full too. */
-const fullLeaderMinMs = 60_000;
 /** Long, because on a full disk the trims of thousands of logs may be waiting. */
 const trimRetryMs = 5_000;
 
@@ -106,8 +94,6 @@ export class ReplicaGroup implements StateMachine, Consensus {
   readonly canRepair = true;
   /** Number of running truncations and replacements. Until they finish, log positions refer to the old log. */
   changing = 0;
-  /** The end of the log when the disk last had no space for a received batch. */
-  #stuckAt = -1;
   /** Batches that arrived during those truncations and replacements, in order. */
   held: readonly HeldBatches[] = none;
   /** The read for a follower that began in the current microtask, if any. */
@@ -122,8 +108,10 @@ export class ReplicaGroup implements StateMachine, Consensus {
   gate: Promise<void> | undefined;
   /** May be set until `gate` resolves. */
   laterVoters: LaterVoters | undefined;
-  /** The driver's `nextChange` when this replica was added, or last fell asleep. A dormant log doesn't change. */
+  /** `Dormancy.nextChange` when this replica was added, or last fell asleep. A dormant log doesn't change. */
   lastChange: number;
+  /** The commit index was current when the replica fell asleep, or `Dormancy.sameEndOn` has shown that it is. */
+  wasCurrent = false;
   readonly #mayBeDormant: boolean;
   /** Undefined until `attach` is called. */
   #replica: ReplicaMachine | undefined;
@@ -148,15 +136,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
   #isLeaderRequested = false;
   /** Corruption was found while the group was not open. */
   #isCorruptionFound = false;
-  /** The commit index was current when the replica fell asleep, or `sameEndOn` has shown that it is. */
-  #wasCurrent = false;
-  /** A bit for each of `voters` whose log has ended where this dormant one does. */
-  #sameEnds = 0;
-  #wokeAtMs = 0;
-  #readAtMs = 0;
   #mayHaveLostBatches = false;
-  /** When this replica last transferred leadership because its disk was full, and the end of the log then. */
-  #leftFull: { readonly atMs: number; readonly offset: number } | undefined;
   /** Caches `voters` while the group is not open. */
   #storedVoters: readonly ReplicaId[] | undefined;
   #change: Pending<void> | undefined;
@@ -169,7 +149,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     this.log = log;
     this.self = self;
     this.#mayBeDormant = mayBeDormant;
-    this.lastChange = driver.nextChange();
+    this.lastChange = driver.dormancy.nextChange();
     log.attach(this);
     this.#stopCorruption = log.onCorruption(() => this.corruptionFound());
   }
@@ -189,7 +169,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
   }
 
   get isOnDemand(): boolean {
-    return this.#mayBeDormant && this.driver.hasDormancy;
+    return this.#mayBeDormant && this.driver.dormancy.isAllowed;
   }
 
   /** True until a replica that wakes has been loaded. */
@@ -197,21 +177,9 @@ export class ReplicaGroup implements StateMachine, Consensus {
     return this.isOnDemand && this.state === undefined;
   }
 
-  /** Whether the replica has woken so recently that its group may still be electing, or its followers still waking. */
-  get hasJustWoken(): boolean {
-    return this.isOnDemand && this.driver.options.clock.monotonicMs() < this.#wokeAtMs + justWokenMs;
-  }
-
-  /** Whether no reader, and no other replica, has lately depended on this one. */
-  checkUnread(): boolean {
-    const nowMs = this.driver.options.clock.monotonicMs();
-    if (this.#replica?.wasRead?.() || this.state?.pendingFetches.size) this.#readAtMs = nowMs;
-    return nowMs > Math.max(this.#readAtMs, this.#wokeAtMs) + readerReturnsMs;
-  }
-
-  /** Whether the stream is known to be closed. */
-  get isClosed(): boolean {
-    return this.#replica?.isClosed === true;
+  /** Undefined until `attach` is called. */
+  get machine(): Pick<ReplicaMachine, "isClosed" | "isArchiving" | "wasRead"> | undefined {
+    return this.#replica;
   }
 
   /** The latest set of voters, committed or not. Wakes nothing. */
@@ -270,7 +238,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     const { state } = this;
     if (state?.commitIsCurrent) return state.log.commit;
     // rule current-through-sleep: otherwise a stream that could be read would need a majority again
-    return this.#wasCurrent ? this.storedCommit : undefined;
+    return this.wasCurrent ? this.storedCommit : undefined;
   }
 
   /** Nothing to do: the core appends the `leaderChange` batch when a leader is requested. */
@@ -285,15 +253,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
   }
 
   get isStuck(): boolean {
-    return this.log.durableEnd.index === this.#stuckAt && this.leadingTerm === undefined;
-  }
-
-  /** The disk had no space for a received batch. */
-  stuck(): void {
-    const { index } = this.log.durableEnd;
-    if (this.#stuckAt === index) return;
-    this.#stuckAt = index;
-    this.notifyRole();
+    return this.driver.fullDisks.isStuck(this);
   }
 
   get lagMs(): number | undefined {
@@ -335,30 +295,8 @@ export class ReplicaGroup implements StateMachine, Consensus {
     if (this.isOnDemand && this.leadingTerm === undefined) this.requestLeader();
   }
 
-  async findLeader(): Promise<void> {
-    this.seekLeader();
-    if (this.leadership.kind !== "unknown" || this.hasEnded) return;
-    const waker = new Waker();
-    const stop = this.onRole(() => {
-      if (this.leadership.kind !== "unknown" || this.isDormant || this.hasEnded) waker.wake();
-    });
-    await sleepAtMost(this.driver.options.clock, waker, findLeaderMaxMs);
-    stop();
-  }
-
-  /**
-   * Notes that the log on another disk has ended where this one does, at some time since this process started. If that
-   * is so for all voters, this log has all that was committed before the start, and can be read without an election.
-   */
-  sameEndOn(disk: string): void {
-    // An empty log also equals that of a new replica, which says nothing about the voter that it replaces.
-    if (this.#wasCurrent || !this.isDormant || this.hasUncommitted || this.last.term === 0) return;
-    // An old disk may only seem to be the sole voter.
-    if (this.gate && this.isSoleVoter) return;
-    const { voters, self } = this;
-    for (const [at, voter] of voters.entries()) if (voter === self || diskOf(voter) === disk) this.#sameEnds |= 1 << at;
-    // rule all-voters-confirm-the-end: the voter that is missing may be the only one left with later batches
-    this.#wasCurrent = this.#sameEnds === 2 ** voters.length - 1;
+  findLeader(): Promise<void> {
+    return this.driver.dormancy.findLeader(this);
   }
 
   /** Loads a dormant replica into the core. */
@@ -374,15 +312,14 @@ export class ReplicaGroup implements StateMachine, Consensus {
     // rule sleep-when-log-is-at-rest: otherwise a wake could load a log that is just being written, truncated or trimmed
     const isChanging = this.changing > 0 || this.#trimming > 0 || log.end.index !== state.log.end;
     if (hasRequests || isChanging || this.#trimRetry) return false;
-    this.#wasCurrent ||= state.commitIsCurrent;
+    this.wasCurrent ||= state.commitIsCurrent;
     driver.submit({ kind: "sleep", group: this.group });
     if (this.state) return false;
     this.#unsubscribe();
     this.#trims = none;
     this.#reads = undefined;
     this.#storedVoters = undefined;
-    this.#sameEnds = 0;
-    this.lastChange = driver.nextChange();
+    driver.dormancy.slept(this);
     log.saveCommit();
     return true;
   }
@@ -410,7 +347,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     const isLeaderNeeded = this.#isLeaderRequested;
     this.#isLeaderRequested = false;
     this.#trims = trims;
-    this.#wokeAtMs = driver.options.clock.monotonicMs();
+    driver.dormancy.woke(this);
     if (this.isOnDemand) log.setCommit(opened.log.commit);
     this.#subscriptions = [
       log.onDurable(() => this.reportDurable()),
@@ -436,7 +373,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
       const { state } = this;
       if (!state || !takesAppends(state) || this.hasEnded) throw this.notLeader();
       this.requestLeader();
-      if (!proposal.freesSpace && this.#needsFullVoter(state)) {
+      if (!proposal.freesSpace && this.driver.fullDisks.needsFullVoter(state)) {
         proposal.notQueued?.();
         throw new NoSpaceError(`no majority of the voters of group ${this.group} has space`, votersAtReserve);
       }
@@ -445,11 +382,6 @@ export class ReplicaGroup implements StateMachine, Consensus {
         (error: unknown) => reject(this.#appendFailed(proposal, error)),
       );
     });
-  }
-
-  #needsFullVoter(state: Group): boolean {
-    // Followers may use their whole reserve for the catalogue.
-    return this.group !== metaGroup && this.driver.space.needsFullVoter(state);
   }
 
   #awaitCommit(waiting: WaitingAppend): void {
@@ -743,22 +675,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
   }
 
   transferAway(): void {
-    const { state } = this;
-    if (this.#transfer || state?.role.kind !== "leader" || state.log.voters.length === 1) return;
-    // Another leader would have to reject the appends too.
-    if (this.#needsFullVoter(state)) return;
-    const nowMs = this.driver.options.clock.monotonicMs();
-    // If all disks are full, each rejected append would move the leader. The elections would use up the reserve, and
-    // no upload could finish and free the disks.
-    const { offset } = this.log.end;
-    const last = this.#leftFull;
-    const hasJustLeft = last !== undefined && nowMs - last.atMs < fullLeaderMinMs;
-    if (hasJustLeft && (last.offset === offset || this.#replica?.isArchiving)) return;
-    const left = () => {
-      this.#leftFull = { atMs: nowMs, offset };
-    };
-    // The transfer fails if no voter has caught up. The next append that finds the disk full tries again.
-    this.transfer().then(left, () => {});
+    if (!this.#transfer) this.driver.fullDisks.transferAway(this);
   }
 
   /** @param uncommitted The number of uncommitted batches. */

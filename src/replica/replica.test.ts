@@ -23,9 +23,15 @@ class RecordingMachine implements GroupMachine {
     this.fence = "";
   }
 
+  readonly records = this;
+
   restoreProducers(): void {
     this.produced = [];
   }
+
+  restoreWriterSequence(): void {}
+
+  applyClose(): void {}
 
   addProduced({ index }: { index: number }): void {
     this.produced?.push(index);
@@ -65,7 +71,7 @@ describe("Replica", () => {
     const unreadAfter = (...pausesMs: number[]) =>
       pausesMs.map((ms) => {
         nowMs += ms;
-        return node.replica.checkUnread();
+        return node.replica.driver.dormancy.checkUnread(node.replica.group);
       });
     assert.deepEqual(unreadAfter(100, 1000), [false, true]);
     await replica.read({ from: { index: 0 }, belowIndex: 1, maxBytes: 1 });

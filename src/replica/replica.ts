@@ -11,14 +11,7 @@ import { assert } from "../base/assert.ts";
 import { Listeners } from "../base/listeners.ts";
 import { none, orNone, pushed } from "../base/lists.ts";
 import { Semaphore } from "../base/semaphore.ts";
-import type {
-  AppendedBatch,
-  GroupLog,
-  LogPosition,
-  LogReadRequest,
-  Proposal,
-  SegmentSize,
-} from "../log/state/types.ts";
+import type { AppendedBatch, GroupLog, LogPosition, LogReadRequest, Proposal } from "../log/state/types.ts";
 import { type BatchHeader, BatchKind, type StoredBatch } from "../model/batch.ts";
 import { limitExceeded, type TailraceError } from "../model/errors.ts";
 import { type Limits, limitName } from "../model/limits.ts";
@@ -29,7 +22,7 @@ import { controlKinds } from "../wire/control-kinds.ts";
 import { decodeStoredCheckpoint, segmentLimitsOf } from "./checkpoints.ts";
 import { MachineLoader } from "./machine-loader.ts";
 import { ClosedError, isCorruption, RejectedError } from "./replica-errors.ts";
-import type { Consensus, GroupMachine, Leadership, ReplicaMachine } from "./types.ts";
+import type { Consensus, GroupMachine, ReplicaMachine, ReplicaStatus, ReplicaStorage } from "./types.ts";
 
 /** Shared by the replicas of a node. */
 export interface SharedLimits {
@@ -108,14 +101,12 @@ export class Replica implements ReplicaMachine {
     return this.#log.group;
   }
 
-  /** The node that accepts appends, as far as this node knows. */
-  get leadership(): Leadership {
-    return this.#consensus.leadership;
+  get status(): ReplicaStatus {
+    return this.#consensus;
   }
 
-  /** The term that this replica leads; undefined if it doesn't lead. */
-  get leadingTerm(): number | undefined {
-    return this.#consensus.leadingTerm;
+  get storage(): ReplicaStorage {
+    return this.#log;
   }
 
   /** Calls `listener` when `leadership` or `isStuck` may have changed, until the returned function is called. */
@@ -131,26 +122,17 @@ export class Replica implements ReplicaMachine {
 
   /** Requests a leader for a later read, if the group has one only on demand. */
   seekLeader(): void {
-    this.#consensus.seekLeader?.();
+    this.#consensus.seekLeader();
   }
 
   /** See `Consensus.findLeader`. */
-  async wake(): Promise<void> {
-    await this.#consensus.findLeader?.();
-  }
-
-  /** Whether the group has a leader only while one is needed. */
-  get isOnDemand(): boolean {
-    return this.#consensus.isOnDemand === true;
+  wake(): Promise<void> {
+    return this.#consensus.findLeader();
   }
 
   /** Whether the log was created by this process, and no leader has written to it. */
   get isNew(): boolean {
     return this.#isCreated && this.#log.durableEnd.term === 0;
-  }
-
-  get isDormant(): boolean {
-    return this.#consensus.isDormant === true;
   }
 
   /** Whether the stream's close is committed. False until the state machine is loaded. */
@@ -165,17 +147,12 @@ export class Replica implements ReplicaMachine {
 
   /** Time since this replica last had all batches that the leader reported as committed. Undefined without a leader. */
   get lagMs(): number | undefined {
-    return this.isDormant && this.isClosed ? 0 : this.#consensus.lagMs;
+    return this.status.isDormant && this.isClosed ? 0 : this.#consensus.lagMs;
   }
 
   /** See `Consensus.recovered`. */
   recovered(): void {
-    this.#consensus.recovered?.();
-  }
-
-  /** See `Consensus.leaderlessMs`. */
-  get leaderlessMs(): number {
-    return this.#consensus.leaderlessMs ?? 0;
+    this.#consensus.recovered();
   }
 
   /**
@@ -199,43 +176,19 @@ export class Replica implements ReplicaMachine {
     }
   }
 
-  get storedBytes(): number {
-    return this.#log.storedBytes;
-  }
-
-  /** The offset after the last durable record, which may not be committed. */
-  get durableOffset(): number {
-    return this.#log.durableEnd.offset;
-  }
-
   /** Whether the log is corrupt. It then rejects appends, and reads stop at the corruption. */
   get isCorrupt(): boolean {
     return this.#log.corruption !== undefined;
   }
 
-  /** Says where the log is corrupt. */
-  get corruption(): string | undefined {
-    return this.#log.corruption;
-  }
-
-  /** @throws {TailraceError} `damaged`: the log may have had more batches than recovery has found. */
-  checkEndKnown(): void {
-    this.#log.rejectIfIncomplete("find the end of");
-  }
-
   /** Whether this replica leads, or is the only voter, which leads only on demand. */
   get hasAllCommitted(): boolean {
-    return this.leadingTerm !== undefined || this.#consensus.isSoleVoter === true;
+    return this.status.leadingTerm !== undefined || this.status.isSoleVoter;
   }
 
   /** The corruption at which the state machine has stopped loading. */
   get loadError(): TailraceError | undefined {
     return this.#loader.isLoaded ? undefined : this.#loadError;
-  }
-
-  /** Whether this follower has stopped at a batch for which its disk has no space. Other nodes may have more. */
-  get isStuck(): boolean {
-    return this.#consensus.isStuck === true;
   }
 
   /**
@@ -246,16 +199,11 @@ export class Replica implements ReplicaMachine {
     if (this.#consensus.mayHaveLostBatches) return true;
     if (this.#isComplete) return false;
     // rule only-closed-is-current-at-start: this node may have reported a later end of an open stream before it started
-    if (this.isOnDemand && this.isClosed) return false;
+    if (this.status.isOnDemand && this.isClosed) return false;
     const { committedEnd } = this.#consensus;
     // `commit` may lag behind `committedEnd` while the log is looking up the offset at that index.
     this.#isComplete = committedEnd !== undefined && this.commit.index >= committedEnd;
     return !this.#isComplete;
-  }
-
-  /** Index and offset of the checkpoint at the start of the stored log. */
-  get base(): { readonly index: number; readonly offset: number } {
-    return this.#log.base;
   }
 
   /** Whether the state machine has applied the whole log, or the readable part of a log that can't be repaired. */
@@ -367,11 +315,6 @@ export class Replica implements ReplicaMachine {
   baseIndexFor(logStart: number): Promise<number> {
     // rule trim-only-committed: an uncommitted checkpoint may still be truncated, so the log must not start there
     return this.#log.segmentBelow(Math.min(logStart, this.commit.offset));
-  }
-
-  /** The segments in order. Unflushed batches count towards the segment they will be flushed to. */
-  segmentSizes(): SegmentSize[] {
-    return this.#log.segmentSizes();
   }
 
   /** Transfers leadership because the local disk is full. Another voter may have space. */

@@ -136,7 +136,39 @@ class SoleVoter implements Consensus, StateMachine {
     return this.log.durableEnd.index;
   }
 
+  // Getters, because a field would cost memory for each stream.
+
+  get leaderlessMs(): number {
+    return 0;
+  }
+
+  get isSoleVoter(): boolean {
+    return true;
+  }
+
+  get isOnDemand(): boolean {
+    return false;
+  }
+
+  get isDormant(): boolean {
+    return false;
+  }
+
+  get isStuck(): boolean {
+    return false;
+  }
+
+  get mayHaveLostBatches(): boolean {
+    return false;
+  }
+
+  recovered(): void {}
+
   requestLeader(): void {}
+
+  seekLeader(): void {}
+
+  async findLeader(): Promise<void> {}
 
   begin([self, ...others]: readonly StoredReplica[]): Promise<unknown> | undefined {
     if (this.#begunAt !== undefined) return undefined;

@@ -47,17 +47,23 @@ export interface GroupMachine {
   truncate(index: number): void;
   committed(index: number): void;
   snapshot(at: LogPosition): GroupState;
+  /** Absent for `_meta`, which has no producers and is never closed. */
+  readonly records?: RecordsMachine;
+  /** This replica has stopped leading. */
+  forgetProducers?(): void;
+  /** The log was closed because of corruption. The machine has no log until the rebuild. */
+  logClosed?(): void;
+}
+
+/** The state that depends on batches of records. Loading skips those batches, and reads only their headers. */
+export interface RecordsMachine {
   /** Restores a checkpoint's producers, which only a leader needs. `addProduced` follows for later batches. */
   restoreProducers(producers: readonly StoredProducer[]): void;
   addProduced(batch: BatchHeader): void;
   /** Restores the last writer sequence, after the producers. Only a leader needs it. */
-  restoreWriterSequence?(sequence: Uint8Array | undefined): void;
-  /** This batch of records, which loading has skipped, closes the stream. */
-  closedBy?(batch: BatchHeader): void;
-  /** This replica has stopped leading. */
-  forgetProducers(): void;
-  /** The log was closed because of corruption. The machine has no log until the rebuild. */
-  logClosed?(): void;
+  restoreWriterSequence(sequence: Uint8Array | undefined): void;
+  /** This batch closes the stream. */
+  applyClose(batch: BatchHeader): void;
 }
 
 /** The node that accepts the appends of a group, as far as this node knows. */
@@ -69,41 +75,51 @@ export type Leadership =
   /** The leader is unknown, and waiting won't help: an observer may fetch from any voter, and isn't told the leader. */
   | { readonly kind: "observing" };
 
+/** A replica's place in its group. The values are live, so the object may be kept. */
+export interface ReplicaStatus {
+  readonly leadership: Leadership;
+  /** The term that this replica leads; undefined if it doesn't lead. */
+  readonly leadingTerm: number | undefined;
+  /** How long this replica has been awake without word from a leader. */
+  readonly leaderlessMs: number;
+  readonly isSoleVoter: boolean;
+  /** Whether the group has a leader only while one is needed (`raft/dormancy.ts`). */
+  readonly isOnDemand: boolean;
+  readonly isDormant: boolean;
+  /** Whether this follower has stopped at a batch for which its disk has no space. Other nodes may have more. */
+  readonly isStuck: boolean;
+}
+
+/** The facts about a replica's log that need no commit. */
+export type ReplicaStorage = Pick<
+  GroupLog,
+  "base" | "durableEnd" | "storedBytes" | "segmentSizes" | "corruption" | "rejectIfIncomplete"
+>;
+
 /**
  * Manages the terms and commits of one group. Implemented by `replica-group.ts` in a cluster, and by `standalone.ts` on
  * a standalone node.
  */
-export interface Consensus {
+export interface Consensus extends ReplicaStatus {
   readonly log: GroupLog;
-  readonly leadership: Leadership;
-  /** The term that this replica leads; undefined if it doesn't lead. */
-  readonly leadingTerm: number | undefined;
   /** Whether all batches of earlier terms are durable. */
   readonly isTermDurable: boolean;
   /** Time since this replica last had all batches that the leader reported as committed. Undefined without a leader. */
   readonly lagMs: number | undefined;
-  /** How long this replica has been awake without word from a leader. */
-  readonly leaderlessMs?: number;
   /** Called when the stream was recovered. A replica without a vote may have been left out of the comparison. */
-  recovered?(): void;
+  recovered(): void;
   /** True from then on, until such a replica has followed a leader. */
-  readonly mayHaveLostBatches?: boolean;
+  readonly mayHaveLostBatches: boolean;
   /** The commit index of the group. Undefined until a leader has reported it. */
   readonly committedEnd: number | undefined;
   /** The group was closed, and rejects all requests. */
   readonly hasEnded: boolean;
   /** Whether another node can repair a corrupt log. */
   readonly canRepair: boolean;
-  /** Whether the group has a leader only while one is needed (`raft/dormancy.ts`). */
-  readonly isOnDemand?: boolean;
-  readonly isDormant?: boolean;
-  /** Whether this follower has stopped at a batch for which its disk has no space. */
-  readonly isStuck?: boolean;
-  readonly isSoleVoter?: boolean;
   /** Requests a leader for a later read, if the group has one only on demand. */
-  seekLeader?(): void;
+  seekLeader(): void;
   /** Like `seekLeader`. Resolves when a leader is known, the replica is dormant again, or the search takes too long. */
-  findLeader?(): Promise<void>;
+  findLeader(): Promise<void>;
   /** Registers the replica that receives the `ReplicaMachine` callbacks. */
   attach(replica: ReplicaMachine): void;
   /** Requests a leader for a later append. A sole voter or a dormant replica campaigns only on such a request. */

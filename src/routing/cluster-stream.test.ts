@@ -84,7 +84,9 @@ test("a read at the archive's gap waits for the election in a dormant group, whi
     Object.assign(replica, { hasAllCommitted: true });
     group.lead();
   };
-  Object.assign(replica, { isOnDemand: true, base: { index: 5, offset: 4 }, seekLeader: () => setImmediate(elect) });
+  Object.assign(replica, { seekLeader: () => setImmediate(elect) });
+  Object.assign(replica.status, { isOnDemand: true });
+  Object.assign(replica.storage, { base: { index: 5, offset: 4 } });
   group.commit(7, 5);
   const { stream, log } = streamOf(group, {});
   const start = { index: 0, offset: 0, term: 0, digest: new Uint8Array(32), appendTimeMicros: 0, bytes: 0 };

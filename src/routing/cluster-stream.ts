@@ -165,7 +165,7 @@ export class ClusterStream implements ServedStream {
   }
 
   get isLedElsewhere(): boolean {
-    return !this.#replica || (this.#route.isKnown && this.#replica.leadingTerm === undefined);
+    return !this.#replica || (this.#route.isKnown && this.#replica.status.leadingTerm === undefined);
   }
 
   get lagMs(): number | undefined {
@@ -185,7 +185,7 @@ export class ClusterStream implements ServedStream {
     if (otherHolders(context, this.id).length === 0) return false;
     if (isCutOff(context)) return true;
     if (replica === undefined) return this.#view().isStale;
-    if (!replica.isOnDemand) return replica.leaderlessMs >= staleAfterMs;
+    if (!replica.status.isOnDemand) return replica.status.leaderlessMs >= staleAfterMs;
     // A dormant replica waits for the next leader's announcement, so each node that could lead must reach it.
     const silent = silentHolders(context, this.id);
     // rule dormant-needs-contact: otherwise its readers would miss the records of a leader that it can't hear
@@ -459,7 +459,7 @@ export class ClusterStream implements ServedStream {
   async #serve<T>(label: RequestLabel, here: () => Promise<T>, there: () => Promise<T>): Promise<T> {
     const local = this.#local.log.replica;
     if (local?.isIncomplete) await this.#awaitNewCopy(local);
-    if (local?.isOnDemand && local.isIncomplete) await this.#wakeForRead(local);
+    if (local?.status.isOnDemand && local.isIncomplete) await this.#wakeForRead(local);
     // Only the catalogue's replica can be incomplete here. It must catch up with the leader before it is read.
     if (this.#replica?.isIncomplete) await this.confirm();
     let leaderless: unknown;
@@ -533,8 +533,8 @@ export class ClusterStream implements ServedStream {
    */
   async #awaitElection(): Promise<boolean> {
     const { replica } = this.#local.log;
-    if (!replica?.isOnDemand || replica.leadership.kind !== "unknown") return false;
-    const hasLeader = () => replica.leadership.kind !== "unknown";
+    if (!replica?.status.isOnDemand || replica.status.leadership.kind !== "unknown") return false;
+    const hasLeader = () => replica.status.leadership.kind !== "unknown";
     const maxMs = withinDeadline(this.#requester, wakeMaxWaitMs);
     await this.#context.waits.until(hasLeader, (listener) => replica.onLeadership(listener), maxMs);
     return this.#route.isHere;
@@ -550,7 +550,7 @@ export class ClusterStream implements ServedStream {
     if (!replica.isIncomplete || this.#route.elsewhere !== undefined) return;
     replica.seekLeader();
     // Only a voter can get a leader by itself, and a client's own request asks the leader next.
-    if (this.#copyState().needsLeader || replica.leadership.kind === "observing") return;
+    if (this.#copyState().needsLeader || replica.status.leadership.kind === "observing") return;
     await this.#untilComplete(replica, wakeMaxWaitMs);
   }
 
@@ -624,7 +624,9 @@ export class ClusterStream implements ServedStream {
   get #replica(): Replica | undefined {
     const { replica, isCatalogue } = this.#local.log;
     if (replica === undefined || isCatalogue) return replica;
-    return replica.isIncomplete || replica.isStuck || replica.commit.offset < this.seenOffset ? undefined : replica;
+    return replica.isIncomplete || replica.status.isStuck || replica.commit.offset < this.seenOffset
+      ? undefined
+      : replica;
   }
 
   /**
@@ -637,7 +639,7 @@ export class ClusterStream implements ServedStream {
       new RemoteView(this.#context, { name: this.name, id: this.id }, this.#local.log, this.isLive);
     this.#views.set(this.#local, view);
     const { lastOffsets, replica } = this.#local.log;
-    view.advance(replica?.isStuck && replica.isLoaded ? this.#local : lastOffsets);
+    view.advance(replica?.status.isStuck && replica.isLoaded ? this.#local : lastOffsets);
     return view;
   }
 

@@ -159,7 +159,7 @@ export class LeaderRoute {
         // The sender would otherwise try the next node, which would campaign too.
         return this.#hereOnly(
           work,
-          this.#group.replica?.isOnDemand || this.#group.replica?.isNew ? askOthersAfterMs : 0,
+          this.#group.replica?.status.isOnDemand || this.#group.replica?.isNew ? askOthersAfterMs : 0,
         );
       case "refuse":
         // Only a voting replica learns of a new leader. If this node has none, it redirects the client at once to a
@@ -289,7 +289,7 @@ export class LeaderRoute {
     }
     if (mayBeDone) throw outcomeUnknown(work.label);
     // A log with a corrupt control batch can't be opened, so its only replica never leads.
-    const why = work.label.isLookup ? undefined : this.#group.replica?.corruption;
+    const why = work.label.isLookup ? undefined : this.#group.replica?.storage.corruption;
     if (why !== undefined && otherHolders(this.#context, this.#group.id).length === 0)
       throw corruptCopy(work.label, why, { stream: work.label.stream, fate: "nothing_written" });
     throw corruption ? noIntactCopy(work.label, corruption) : noLeader(work.label, limits);
@@ -458,7 +458,7 @@ export class LeaderRoute {
   }
 
   get #leadership(): Leadership {
-    return this.#group.replica?.leadership ?? { kind: "unknown" };
+    return this.#group.replica?.status.leadership ?? { kind: "unknown" };
   }
 
   get #expected(): string | undefined {

@@ -60,7 +60,8 @@ export class AppendTimes {
     const [slice] = replica === undefined ? [] : (await this.#log.unlessDeleted(readSlices(replica, request))).batches;
     const { name, logStart, highWatermark: nextOffset } = this.#log;
     if (offset < logStart) throw belowLogStart(name, offset, { logStart, nextOffset });
-    if (offset < (replica?.base.offset ?? 0) && slice?.batch.baseOffset !== offset) throw leftTheDisk(name, offset);
+    if (offset < (replica?.storage.base.offset ?? 0) && slice?.batch.baseOffset !== offset)
+      throw leftTheDisk(name, offset);
     if (slice === undefined || slice.batch.baseOffset > offset) throw this.#log.deletedError();
     const micros = slice.batch.appendTimeMicros;
     this.#lookedUp = [{ offset, micros }, ...this.#lookedUp].slice(0, 2);

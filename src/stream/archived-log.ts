@@ -76,14 +76,14 @@ export class ArchivedLog {
   /** Like `readSlices`. The control batches at an offset may begin in the piece before that of its record. */
   async slices(request: ReadRequest): Promise<ReadResult> {
     if (!request.controlBatches || request.startIndex !== undefined) return await readSlices(this, request);
-    const baseIndex = this.#replica.base.index;
+    const baseIndex = this.#replica.storage.base.index;
     const result = await readSlices(this, { ...request, startIndex: await this.#archivedIndexAt(request) });
-    return this.#replica.base.index === baseIndex ? result : await this.slices(request);
+    return this.#replica.storage.base.index === baseIndex ? result : await this.slices(request);
   }
 
   /** The index of the first batch of a read. Undefined if a search by offset finds that batch. */
   async #archivedIndexAt({ startOffset, endOffset }: ReadRequest): Promise<number | undefined> {
-    if (startOffset > this.#replica.base.offset || startOffset === endOffset) return undefined;
+    if (startOffset > this.#replica.storage.base.offset || startOffset === endOffset) return undefined;
     const list = this.#log.machine.facts.archive;
     if (startOffset <= this.#log.logStart) {
       const start = list?.first && keptStartOf(list);
@@ -96,7 +96,8 @@ export class ArchivedLog {
   async read(request: LogReadRequest): Promise<StoredBatch[]> {
     const replica = this.#replica;
     const { from } = request;
-    const isLocal = () => ("index" in from ? from.index >= replica.base.index : from.offset >= replica.base.offset);
+    const isLocal = () =>
+      "index" in from ? from.index >= replica.storage.base.index : from.offset >= replica.storage.base.offset;
     if (isLocal()) {
       try {
         const batches = await replica.read(request);
@@ -115,16 +116,17 @@ export class ArchivedLog {
     if (list && end && ("index" in from ? from.index < end.index : from.offset < end.offset))
       return await this.#archive.read(this.#listed(list), request);
     checkBaseExplained(log);
-    if (logStart < replica.base.offset) throw lostBeforeBase(name, end?.offset ?? logStart, replica.base.offset);
-    return await this.read({ ...request, from: { index: replica.base.index } });
+    if (logStart < replica.storage.base.offset)
+      throw lostBeforeBase(name, end?.offset ?? logStart, replica.storage.base.offset);
+    return await this.read({ ...request, from: { index: replica.storage.base.index } });
   }
 
   async findTime(micros: number): Promise<{ index: number; offset: number }> {
     const [log, replica] = [this.#log, this.#replica];
-    const { base } = replica;
+    const { base } = replica.storage;
     const found = await replica.findTime(micros);
     await log.ready();
-    if (replica.base.index !== base.index) return await this.findTime(micros);
+    if (replica.storage.base.index !== base.index) return await this.findTime(micros);
     // The record before the match is local, so no earlier record can match.
     if (found.offset > base.offset || log.logStart >= base.offset) return found;
     checkBaseExplained(log);
@@ -149,7 +151,7 @@ export class ArchivedLog {
   }
 
   #listed(list: ArchiveList): ListedStream {
-    return { id: this.#log.stored.id, name: this.#log.name, list, baseIndex: this.#replica.base.index };
+    return { id: this.#log.stored.id, name: this.#log.name, list, baseIndex: this.#replica.storage.base.index };
   }
 
   get #archive(): ArchiveReads {
@@ -160,7 +162,7 @@ export class ArchivedLog {
 }
 
 /** Whether the records below the base are all trimmed or archived. */
-export function isBaseExplained({ logStart, archive }: StreamFacts, base: Replica["base"]): boolean {
+export function isBaseExplained({ logStart, archive }: StreamFacts, base: Replica["storage"]["base"]): boolean {
   return logStart >= base.offset || (archive !== undefined && endOf(archive).index >= base.index);
 }
 
@@ -168,8 +170,11 @@ export function isBaseExplained({ logStart, archive }: StreamFacts, base: Replic
 export function gapOf({ replica, machine }: HistoryLog): Gap | undefined {
   const { archive, settings, logStart } = machine.facts;
   if (archive === undefined && !hasLocalRetention(settings)) return undefined;
-  if (replica === undefined || isBaseExplained(machine.latestFacts, replica.base)) return undefined;
-  return { startOffset: Math.max(archive ? endOf(archive).offset : 0, logStart), endOffset: replica.base.offset };
+  if (replica === undefined || isBaseExplained(machine.latestFacts, replica.storage.base)) return undefined;
+  return {
+    startOffset: Math.max(archive ? endOf(archive).offset : 0, logStart),
+    endOffset: replica.storage.base.offset,
+  };
 }
 
 /** For a base above the state machine's log start: whether the records below the base are gone. */
@@ -182,14 +187,15 @@ export function isBaseLogStart(log: HistoryLog): boolean {
 /** @throws {HistoryUnknownError} This replica has not yet learned what became of the records below its base. */
 export function checkBaseExplained(log: HistoryLog): void {
   const { replica } = log;
-  if (replica === undefined || log.logStart >= replica.base.offset) return;
-  if (!isBaseExplained(log.machine.facts, replica.base) && !isGapFinal(log)) throw leftTheDisk(log.name, log.logStart);
+  if (replica === undefined || log.logStart >= replica.storage.base.offset) return;
+  if (!isBaseExplained(log.machine.facts, replica.storage.base) && !isGapFinal(log))
+    throw leftTheDisk(log.name, log.logStart);
 }
 
 /** If all committed batches don't explain the base, a repair or a restore has lost some. */
 function isGapFinal({ replica, machine }: HistoryLog): boolean {
   const knowsAll = replica?.hasAllCommitted === true && replica.isLoaded;
-  return knowsAll && !isBaseExplained(machine.latestFacts, replica.base);
+  return knowsAll && !isBaseExplained(machine.latestFacts, replica.storage.base);
 }
 
 export function archivedPartOf({ replica, machine, logStart }: HistoryLog): ArchivedPart | undefined {
@@ -198,7 +204,7 @@ export function archivedPartOf({ replica, machine, logStart }: HistoryLog): Arch
   return {
     bytes: keptBytesOf(list),
     endOffset: Math.max(endOf(list).offset, logStart),
-    localStart: Math.max(replica.base.offset, logStart),
+    localStart: Math.max(replica.storage.base.offset, logStart),
     startIndex: keptStartOf(list).index,
     totalBytes: keptBytesOf(list) + unarchivedBytesOf(replica, list),
   };
@@ -207,5 +213,5 @@ export function archivedPartOf({ replica, machine, logStart }: HistoryLog): Arch
 /** Bytes of the local segments after the end of the list. */
 export function unarchivedBytesOf(replica: Replica, list: ArchiveList): number {
   const { index } = endOf(list);
-  return bytesOf(replica.segmentSizes().filter(({ firstIndex }) => firstIndex >= index));
+  return bytesOf(replica.storage.segmentSizes().filter(({ firstIndex }) => firstIndex >= index));
 }

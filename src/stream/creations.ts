@@ -100,7 +100,7 @@ export class Creations {
     if (this.#running.has(name)) return 0;
     const log = this.#streams.named(name)?.log;
     if (log === undefined || log.isClosed) return undefined;
-    return log.replica?.durableOffset ?? (this.#context.logs.holds(log.stored) ? 0 : undefined);
+    return log.replica?.storage.durableEnd.offset ?? (this.#context.logs.holds(log.stored) ? 0 : undefined);
   }
 
   /** The other creations under a prefix that may still be committed, including those of an earlier leader. */

@@ -33,7 +33,7 @@ class Leader {
       await this.before(change);
       return this.commit(change);
     };
-    const meta = { catalogue, append, replica: { leadership: { kind: "here" } } } as ExpiryOptions["meta"];
+    const meta = { catalogue, append, replica: { status: { leadership: { kind: "here" } } } } as ExpiryOptions["meta"];
     const now = () => {
       const micros = clock.nowMicros() + (this.agreedAheadMicros ?? 0);
       return this.agreedAheadMicros === undefined ? undefined : { earliestMicros: micros, latestMicros: micros };

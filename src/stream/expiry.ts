@@ -116,12 +116,12 @@ export class Expiry {
     const nowMs = clock.monotonicMs();
     const gapMs = nowMs - this.#checkedAtMs;
     this.#checkedAtMs = nowMs;
-    if (meta.replica.leadership.kind !== "here") {
+    if (meta.replica.status.leadership.kind !== "here") {
       this.#resumedAtMs = undefined;
       this.#graces.clear();
       this.#lastMicros = Number.POSITIVE_INFINITY;
       // A sole voter campaigns only on request.
-      if (meta.replica.leadership.kind === "unknown") meta.replica.requestLeader();
+      if (meta.replica.status.leadership.kind === "unknown") meta.replica.requestLeader();
       return;
     }
     if (this.#resumedAtMs === undefined || gapMs > stallMs) this.#resumedAtMs = this.#attentiveMs;

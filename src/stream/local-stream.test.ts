@@ -70,7 +70,7 @@ describe("LocalStream", () => {
       const { log } = stream;
       const { replica } = log;
       assert.ok(replica);
-      const index = replica.segmentSizes()[1]?.firstIndex ?? 0;
+      const index = replica.storage.segmentSizes()[1]?.firstIndex ?? 0;
       const [base] = await replica.read({ from: { index }, belowIndex: index + 1, maxBytes: 1 });
       const logStart = base?.baseOffset ?? 0;
       assert.ok(logStart > 0);

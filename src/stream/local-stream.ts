@@ -178,11 +178,11 @@ export class LocalStream implements Stream, RetainedStream {
 
   get isLedElsewhere(): boolean {
     const { replica, stored, context } = this.log;
-    const kind = replica?.leadership.kind;
+    const kind = replica?.status.leadership.kind;
     if (kind === "here" || kind === "elsewhere") return kind === "elsewhere";
     // Followers stay awake for a while after their leader has fallen asleep, which it does during a long upload. If they
     // took over, each upload would be overtaken by the next.
-    return replica?.isOnDemand === true && context.logs.isLeftToOthers?.(stored) === true;
+    return replica?.status.isOnDemand === true && context.logs.isLeftToOthers?.(stored) === true;
   }
 
   isRetentionDue(nowMicros: number | undefined): boolean {
@@ -205,7 +205,7 @@ export class LocalStream implements Stream, RetainedStream {
   readPatienceMs(offset: number, read?: ReadNeeds): number | undefined {
     const { replica, context } = this.log;
     if (replica === undefined || !context.mayBeArchived()) return undefined;
-    const { base } = replica;
+    const { base } = replica.storage;
     if (offset > base.offset) return undefined;
     const needsControls = read?.controlBatches && (read.startIndex ?? 0) < base.index;
     const needsDigest = read?.isChecked && offset > this.logStart && this.evicted?.offset !== offset;
@@ -218,12 +218,12 @@ export class LocalStream implements Stream, RetainedStream {
 
   localBytesFrom(offset: number): number {
     const { replica } = this.log;
-    const isStored = replica !== undefined && offset >= replica.base.offset;
-    return isStored ? replica.storedBytes : Number.POSITIVE_INFINITY;
+    const isStored = replica !== undefined && offset >= replica.storage.base.offset;
+    return isStored ? replica.storage.storedBytes : Number.POSITIVE_INFINITY;
   }
 
   async read(request: ReadRequest): Promise<ReadResult> {
-    const baseIndex = this.log.replica?.base.index;
+    const baseIndex = this.log.replica?.storage.base.index;
     await this.log.ready();
     await this.#checkStart(request.startOffset);
     return this.#read(request, baseIndex);
@@ -276,12 +276,13 @@ export class LocalStream implements Stream, RetainedStream {
     await log.ready();
     const committed = (await log.replica?.commitPosition()) ?? emptyPosition;
     const { logStart, highWatermark, closeReason, snapshotPointer: snapshot } = this;
-    const storedBytes = log.replica?.storedBytes ?? 0;
+    const storedBytes = log.replica?.storage.storedBytes ?? 0;
     let times: Pick<StreamDescription, "firstAppendTimeMicros" | "lastAppendTimeMicros"> = {};
     if (highWatermark > logStart) {
       try {
         // Until the leader has shortened the list after a trim, the time in the list is that of an earlier record.
-        const listed = logStart < (log.replica?.base.offset ?? 0) ? log.machine.facts.archive?.first : undefined;
+        const listed =
+          logStart < (log.replica?.storage.base.offset ?? 0) ? log.machine.facts.archive?.first : undefined;
         const firstAppendTimeMicros = listed?.appendTimeMicros ?? (await log.times.of(logStart));
         times = { firstAppendTimeMicros, lastAppendTimeMicros: await log.times.of(highWatermark - 1) };
       } catch (error) {
@@ -321,19 +322,26 @@ export class LocalStream implements Stream, RetainedStream {
   async extent(): Promise<LogExtent> {
     await this.log.ready();
     const { replica } = this.log;
-    replica?.checkEndKnown();
+    replica?.storage.rejectIfIncomplete("find the end of");
     // Read the log's base (its first stored batch) before its end, so that the returned range includes the trim batch
     // that set this base.
-    const baseIndex = replica?.base.index ?? 0;
+    const baseIndex = replica?.storage.base.index ?? 0;
     checkBaseExplained(this.log);
     const { archive, logStart } = this.log.machine.facts;
     if (archive !== undefined) await replica?.commitApplied();
     const end = (await replica?.commitPosition()) ?? emptyPosition;
     if (this.log.machine.facts.archive !== archive) return await this.extent();
-    const segments = replica?.segmentSizes().filter(({ firstIndex }) => firstIndex < end.index) ?? [];
+    const segments = replica?.storage.segmentSizes().filter(({ firstIndex }) => firstIndex < end.index) ?? [];
     const kept = archive?.first !== undefined && endOf(archive).offset > logStart ? archive : undefined;
     const gap = gapOf(this.log);
-    return { baseIndex, storedBytes: replica?.storedBytes ?? 0, segments, archive: kept, ...(gap && { gap }), ...end };
+    return {
+      baseIndex,
+      storedBytes: replica?.storage.storedBytes ?? 0,
+      segments,
+      archive: kept,
+      ...(gap && { gap }),
+      ...end,
+    };
   }
 
   async readPage(range: PageRange): Promise<ArchivePage> {
@@ -354,7 +362,7 @@ export class LocalStream implements Stream, RetainedStream {
     if (replica === undefined) return [];
     const checkStored = () => {
       const { logStart, highWatermark: nextOffset } = this;
-      if (startIndex >= replica.base.index) return;
+      if (startIndex >= replica.storage.base.index) return;
       checkBaseExplained(this.log);
       const { archive } = this.log.machine.facts;
       const isArchived = archive && startIndex >= keptStartOf(archive).index && startIndex < endOf(archive).index;
@@ -393,7 +401,7 @@ export class LocalStream implements Stream, RetainedStream {
     } finally {
       // A trim may have dropped files during the read. The read's result or error is then replaced by
       // `below_log_start`.
-      if (replica.base.index !== baseIndex) await this.log.ready();
+      if (replica.storage.base.index !== baseIndex) await this.log.ready();
       if (request.startOffset < this.logStart && !this.deleted) this.#checkOffset(request.startOffset);
     }
   }

@@ -621,9 +621,9 @@ function metaStream(meta: MetaLog, context: StreamContext): LocalStream {
 function extentOf(log: StreamLog, closedEnd: number) {
   const { name, stored, replica } = log;
   // After a start, the replica may not have learned its commit index.
-  const endOffset = closedEnd || (replica?.durableOffset ?? 0);
+  const endOffset = closedEnd || (replica?.storage.durableEnd.offset ?? 0);
   const extent = { name, createdMicros: stored.createdMicros, startOffset: stored.creation.startOffset, endOffset };
-  const canTell = replica?.isLoaded && replica.durableOffset >= endOffset;
+  const canTell = replica?.isLoaded && replica.storage.durableEnd.offset >= endOffset;
   return canTell ? { ...extent, closed: log.machine.closedAt !== undefined } : extent;
 }
 

@@ -85,10 +85,10 @@ export class MetaLog {
     const replica =
       replicas.open({ id: metaGroup, nodes: [] }, machine) ?? (await createMeta(replicas, machine, first));
     await replica.ready();
-    const { index } = replica.base;
+    const { index } = replica.storage.base;
     const [base] = await replica.read({ from: { index }, belowIndex: index + 1, maxBytes: 1 }).finally(() => {
       // A standalone node loads a log only up to its corruption. Later streams would count as deleted, and be removed.
-      const corruption = replica.corruption ?? replica.loadError?.why;
+      const corruption = replica.storage.corruption ?? replica.loadError?.why;
       if (replicas.isStandalone && corruption !== undefined) throw corruptCatalogue(corruption);
     });
     return new MetaLog(replica, machine, base?.appendTimeMicros ?? 0, limits);
@@ -188,8 +188,8 @@ export class MetaLog {
   async *batches(startIndex: number): AsyncIterable<StoredBatch> {
     const { replica } = this;
     const belowIndex = this.catalogue.end;
-    for (let next = startIndex; Math.max(next, replica.base.index) < belowIndex; ) {
-      const from = { index: Math.max(next, replica.base.index) };
+    for (let next = startIndex; Math.max(next, replica.storage.base.index) < belowIndex; ) {
+      const from = { index: Math.max(next, replica.storage.base.index) };
       const batches = await replica.read({ from, belowIndex, maxBytes: readMaxBytes });
       yield* batches;
       next = present(batches.at(-1), "committed batches can be read").index + 1;
@@ -291,13 +291,6 @@ class MetaMachine implements GroupMachine {
   snapshot(): GroupState {
     return { ...this.state, catalogue: this.catalogue.snapshot() };
   }
-
-  /** `_meta` has no producers. */
-  restoreProducers(): void {}
-
-  addProduced(): void {}
-
-  forgetProducers(): void {}
 }
 
 async function createMeta(

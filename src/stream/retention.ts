@@ -90,21 +90,21 @@ export class StreamRetention {
   isDue(nowMicros: number | undefined): boolean {
     const { replica, isDeleted, isDeleting, isCatalogue, machine, context } = this.#log;
     if (replica === undefined || isDeleted || isDeleting || replica.isCorrupt) return false;
-    if (isCatalogue) return replica.segmentSizes().length > catalogueSegments && context.mayTrimCatalogue();
+    if (isCatalogue) return replica.storage.segmentSizes().length > catalogueSegments && context.mayTrimCatalogue();
     if (this.#mayDropTrimmed(replica, nowMicros)) return true;
     const { retentionBytes, retentionAgeS } = machine.facts.settings;
     if (retentionBytes === 0 && (retentionAgeS === 0 || nowMicros === undefined)) return false;
     if (this.#log.isRetentionPaused) return false;
     const skip = this.#skip;
     if (skip === undefined || (nowMicros ?? 0) >= skip.untilMicros) return true;
-    const segments = replica.segmentSizes();
+    const segments = replica.storage.segmentSizes();
     if (skip.newest !== segments.at(-1)?.firstIndex || bytesOf(segments) >= skip.sizeBytes) return true;
     return skip.end !== undefined && skip.end !== replica.commit.offset;
   }
 
   /** Decides which part of the log to keep at `nowMicros`. */
   async kept(replica: Replica, nowMicros: number | undefined): Promise<Kept> {
-    if (this.#log.isCatalogue) return await keepFrom(replica, replica.segmentSizes().at(-catalogueSegments));
+    if (this.#log.isCatalogue) return await keepFrom(replica, replica.storage.segmentSizes().at(-catalogueSegments));
     if (nowMicros !== undefined && this.#mayDropTrimmed(replica, nowMicros)) {
       const [end, baseMicros] = [this.#log.logStart, await baseMicrosOf(replica)];
       if (Math.abs(nowMicros - baseMicros) >= trimmedSegmentMicros) return { what: "nothing", end, hasSnapshot: false };
@@ -113,7 +113,7 @@ export class StreamRetention {
     const { retentionBytes, retentionAgeS } = this.#log.machine.facts.settings;
     const { commit } = replica;
     const newest = newestOf(replica);
-    const segments = replica.segmentSizes();
+    const segments = replica.storage.segmentSizes();
     let base = retentionBytes === 0 ? 0 : firstKept(segments, retentionBytes);
     const [oldest] = segments;
     const sizeBytes = retentionBytes > 0 && oldest && segments.length > 1 ? retentionBytes + oldest.sizeBytes : never;
@@ -139,7 +139,7 @@ export class StreamRetention {
   }
 
   /** Whether the files have records, all of them are trimmed, and they may be old enough. */
-  #mayDropTrimmed({ base, commit }: Replica, nowMicros: number | undefined): boolean {
+  #mayDropTrimmed({ storage: { base }, commit }: Replica, nowMicros: number | undefined): boolean {
     const { logStart } = this.#log;
     if (base.offset >= logStart || logStart < commit.offset) return false;
     return nowMicros !== undefined && nowMicros >= this.#trimmedUntilMicros && !this.#log.isRetentionPaused;
@@ -148,7 +148,7 @@ export class StreamRetention {
   /** Called after all records were removed. If only an empty segment is left, no check is due until the next append. */
   emptied(replica: Replica): void {
     const { offset: end } = replica.commit;
-    const isDone = replica.segmentSizes().length === 1 && end === this.#log.logStart;
+    const isDone = replica.storage.segmentSizes().length === 1 && end === this.#log.logStart;
     if (isDone) this.#skip = { untilMicros: never, newest: newestOf(replica), end, sizeBytes: never };
   }
 
@@ -174,7 +174,7 @@ export class StreamRetention {
       const isTrimmed = end <= this.#log.logStart;
       if (isTrimmed) expired = at + 1;
       // If the record before `end` is only in the archive, a later segment decides.
-      if (isTrimmed || (end <= replica.base.offset && end < logEnd)) continue;
+      if (isTrimmed || (end <= replica.storage.base.offset && end < logEnd)) continue;
       let newestMicros = await this.#log.times.of(end - 1);
       if (newestMicros > nowMicros) {
         // `nowMicros` is only the earliest possible time. An age that is counted from it could be too high.
@@ -246,7 +246,7 @@ async function keepFrom(replica: Replica, first: SegmentSize | undefined): Promi
 
 /** Append time of the oldest batch in the files; 0 if a trim has just removed it. */
 export async function baseMicrosOf(replica: Replica): Promise<number> {
-  const { index } = replica.base;
+  const { index } = replica.storage.base;
   const [checkpoint] = await replica.read({ from: { index }, belowIndex: index + 1, maxBytes: 1 });
   return checkpoint?.appendTimeMicros ?? 0;
 }
@@ -256,7 +256,7 @@ export function bytesOf(segments: readonly SegmentSize[]): number {
 }
 
 function newestOf(replica: Replica): number | undefined {
-  return replica.segmentSizes().at(-1)?.firstIndex;
+  return replica.storage.segmentSizes().at(-1)?.firstIndex;
 }
 
 /**

@@ -159,7 +159,7 @@ test("a read that a trim overtakes returns the later snapshot", async () => {
     await stream.append(payloadOf("f"));
     await stream.setSnapshot(at(6, "later"));
     await stream.trim(6);
-    assert.ok(replica.base.index > index);
+    assert.ok(replica.storage.base.index > index);
     return await stream.readLog(range);
   };
   assert.deepEqual(await stateOf(stream), [6, "later"]);

@@ -110,10 +110,10 @@ async function bytesAfterSegmentOf(log: StreamLog, offset: number): Promise<numb
   const replica = log.ensureReplica();
   const { archive } = log.machine.facts;
   const entry = archive?.entries.find(({ end }) => end.offset > offset);
-  if (archive && entry && offset < replica.base.offset)
+  if (archive && entry && offset < replica.storage.base.offset)
     return endOf(archive).bytes - entry.end.bytes + unarchivedBytesOf(replica, archive);
   const index = await log.unlessDeleted(replica.baseIndexFor(offset));
-  return bytesOf(replica.segmentSizes().filter(({ firstIndex }) => firstIndex > index));
+  return bytesOf(replica.storage.segmentSizes().filter(({ firstIndex }) => firstIndex > index));
 }
 
 /** The usual hint is to empty the stream, which would lose its state. */
@@ -127,7 +127,7 @@ function snapshotOverQuota(name: string, { reason, why, facts }: TailraceError):
 export async function isStored(log: StreamLog, pointer: SnapshotPointer, snapshot: StoredSnapshot): Promise<boolean> {
   const { replica } = log;
   const { index } = pointer;
-  if (replica === undefined || index < replica.base.index || !isSame(pointer, snapshot)) return false;
+  if (replica === undefined || index < replica.storage.base.index || !isSame(pointer, snapshot)) return false;
   const [batch] = await log.unlessDeleted(replica.read({ from: { index }, belowIndex: index + 1, maxBytes: 1 }));
   return valueIn(batch, pointer) !== undefined;
 }

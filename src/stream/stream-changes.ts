@@ -87,7 +87,7 @@ export class StreamChanges {
   /** Begins a new segment, so that the active one can be archived or removed. */
   seal(): Promise<void> {
     return this.#onReplica((replica) => {
-      const unchanged = { logStart: this.#log.machine.facts.logStart, baseIndex: replica.base.index };
+      const unchanged = { logStart: this.#log.machine.facts.logStart, baseIndex: replica.storage.base.index };
       return this.#append(replica, controlKinds.trim, unchanged, { startsSegment: true });
     });
   }
@@ -95,7 +95,7 @@ export class StreamChanges {
   /** Whether a repair or a recovery may have lost a trim's batch, after its segments were removed. Reads nothing. */
   get mayHaveLostTrim(): boolean {
     const { replica, logStart, machine, isCatalogue } = this.#log;
-    if (!replica?.base.offset || isCatalogue || replica.isCorrupt) return false;
+    if (!replica?.storage.base.offset || isCatalogue || replica.isCorrupt) return false;
     const { archive, logStart: recorded } = machine.latestFacts;
     // With a list, the trim would give up archived records. That is the operator's decision.
     return !replica.isLoaded || (archive === undefined && logStart > recorded);
@@ -104,7 +104,7 @@ export class StreamChanges {
   repeatLostTrim(): Promise<void> {
     return this.#onReplica(async (replica) => {
       if (!this.mayHaveLostTrim) return;
-      await this.#moveStart(replica, { logStart: this.#log.logStart, baseIndex: replica.base.index });
+      await this.#moveStart(replica, { logStart: this.#log.logStart, baseIndex: replica.storage.base.index });
     });
   }
 
@@ -114,7 +114,7 @@ export class StreamChanges {
       const { archive, logStart } = this.#log.machine.facts;
       // rule evict-only-committed-list: an upload counts only once every later leader knows of it
       const isArchived = archive !== undefined && baseIndex <= endOf(archive).index;
-      if (!isArchived || baseIndex <= replica.base.index) return;
+      if (!isArchived || baseIndex <= replica.storage.base.index) return;
       const evicted = await this.#log.unlessDeleted(recordsEndBefore(replica, baseIndex));
       await this.#moveStart(replica, { logStart, baseIndex, ...(evicted && { evicted }) });
     });
@@ -122,7 +122,7 @@ export class StreamChanges {
 
   async #onReplica(change: (replica: Replica) => Promise<unknown>): Promise<void> {
     // The group may have become dormant during a long upload.
-    if (this.#log.replica?.isOnDemand) await this.#log.replica.wake();
+    if (this.#log.replica?.status.isOnDemand) await this.#log.replica.wake();
     await this.#serialized(async () => this.#log.replica && (await change(this.#log.replica)), false);
   }
 
@@ -196,7 +196,7 @@ export class StreamChanges {
     await admitSnapshot(log, snapshot, () => {
       const { maxBytes } = log.context.quotas.boundsOf(log.name);
       const minBytes = Math.min(snapshotSegmentMinBytes, snapshotSegmentQuotaShare * maxBytes);
-      const startsSegment = (replica.segmentSizes().at(-1)?.sizeBytes ?? 0) >= minBytes;
+      const startsSegment = (replica.storage.segmentSizes().at(-1)?.sizeBytes ?? 0) >= minBytes;
       return this.#append(replica, controlKinds.snapshot, snapshot, { startsSegment, freesSpace: false });
     });
     // The batch has no effect if another node has led the stream meanwhile, and has saved or trimmed.
@@ -216,7 +216,7 @@ export class StreamChanges {
       if (log.machine.latestFacts.snapshot?.index !== snapshot?.index)
         throw new RejectedError("the snapshot has changed");
     };
-    const active = replica.segmentSizes().at(-1);
+    const active = replica.storage.segmentSizes().at(-1);
     const hasQuota = Number.isFinite(log.context.quotas.boundsOf(name).maxBytes);
     const minBytes = hasQuota || snapshot ? 0 : emptiedSegmentMinBytes;
     if (logStart === highWatermark && active !== undefined && active.sizeBytes >= minBytes) {
@@ -227,8 +227,8 @@ export class StreamChanges {
     recheck();
     // `before` may stem from the base alone. The archive waits for a trim that confirms it.
     const recorded = log.context.mayBeArchived() ? log.machine.facts.logStart : before;
-    if (logStart === recorded && baseIndex <= replica.base.index) return before;
-    if (baseIndex <= replica.base.index) this.#checkQuota();
+    if (logStart === recorded && baseIndex <= replica.storage.base.index) return before;
+    if (baseIndex <= replica.storage.base.index) this.#checkQuota();
     await this.#moveStart(replica, { logStart, baseIndex });
     return log.logStart;
   }
@@ -237,13 +237,13 @@ export class StreamChanges {
     const log = this.#log;
     const { replica } = log;
     if (replica === undefined) return;
-    if (replica.isOnDemand && replica.leadership.kind !== "here") {
+    if (replica.status.isOnDemand && replica.status.leadership.kind !== "here") {
       // rule retention-wakes-when-due: otherwise every check would wake every stream that has a limit
       if ((await log.unlessDeleted(log.retention.kept(replica, nowMicros))).what === "all") return;
       await replica.wake();
-      if (replica.leadingTerm === undefined) return;
+      if (replica.status.leadingTerm === undefined) return;
     }
-    if (replica.leadership.kind !== "here") return replica.requestLeader();
+    if (replica.status.leadership.kind !== "here") return replica.requestLeader();
     if (!(await log.mayApplyRetention())) return;
     const { settings } = log.machine.facts;
     const kept = await log.unlessDeleted(log.retention.kept(replica, nowMicros));
@@ -276,7 +276,7 @@ export class StreamChanges {
     let checkpoint: { index: number; offset: number } = await log.unlessDeleted(replica.lastCheckpoint());
     recheck?.();
     if (hasGrown || log.logStart < end || checkpoint.offset < end) {
-      const trim = { logStart: end, baseIndex: replica.base.index };
+      const trim = { logStart: end, baseIndex: replica.storage.base.index };
       const { index, baseOffset: offset } = await this.#append(replica, controlKinds.trim, trim, {
         startsSegment: true,
       });
@@ -286,13 +286,16 @@ export class StreamChanges {
     const { logStart } = log;
     const isEmpty = checkpoint.offset <= logStart;
     const baseIndex = isEmpty ? checkpoint.index : await log.unlessDeleted(replica.baseIndexFor(logStart));
-    if (baseIndex > replica.base.index) await this.#moveStart(replica, { logStart, baseIndex });
+    if (baseIndex > replica.storage.base.index) await this.#moveStart(replica, { logStart, baseIndex });
   }
 
   async #moveStart(replica: Replica, { baseIndex, ...trim }: StoredTrim): Promise<void> {
-    await this.#append(replica, controlKinds.trim, { ...trim, baseIndex: Math.max(baseIndex, replica.base.index) });
+    await this.#append(replica, controlKinds.trim, {
+      ...trim,
+      baseIndex: Math.max(baseIndex, replica.storage.base.index),
+    });
     this.#log.watchers.wake();
-    if (baseIndex <= replica.base.index) return;
+    if (baseIndex <= replica.storage.base.index) return;
     await this.#truncatePrefix(replica, baseIndex);
     this.#log.retention.changed();
     this.#log.recount();
@@ -344,7 +347,7 @@ export class StreamChanges {
 /** Undefined if the disk has no record before this segment, or the last one is corrupt. */
 async function recordsEndBefore(replica: Replica, firstIndex: number): Promise<EvictedEnd | undefined> {
   const offset = await offsetOf(replica, { firstIndex });
-  if (offset === undefined || offset <= replica.base.offset) return undefined;
+  if (offset === undefined || offset <= replica.storage.base.offset) return undefined;
   const request = { startOffset: offset - 1, endOffset: offset, maxBytes: 1, controlBatches: false };
   const read = await readSlices(replica, request).catch((error: unknown) => {
     if (!isCorruption(error)) throw error;

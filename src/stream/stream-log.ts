@@ -21,9 +21,16 @@ import type { Replica } from "../replica/replica.ts";
 import { NotLeaderError, OutcomeUnknownError } from "../replica/replica-errors.ts";
 import type { Replicas } from "../replica/replicas.ts";
 import { recoveryTermGap } from "../replica/sole-voter.ts";
-import { emptyState, type GroupMachine, type GroupState, type LogPosition, type Proposal } from "../replica/types.ts";
+import {
+  emptyState,
+  type GroupMachine,
+  type GroupState,
+  type LogPosition,
+  type Proposal,
+  type RecordsMachine,
+} from "../replica/types.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
-import type { CheckpointState, StoredProducer } from "../wire/checkpoint.ts";
+import type { CheckpointState } from "../wire/checkpoint.ts";
 import type { StreamFacts } from "../wire/control-kinds.ts";
 import type { UseFeature } from "../wire/features.ts";
 import type { Admission } from "./admission.ts";
@@ -139,7 +146,7 @@ export class StreamLog implements GroupMachine, CountedLog {
    */
   get logStart(): number {
     const { logStart } = this.machine.facts;
-    const baseOffset = this.#replica?.base.offset ?? 0;
+    const baseOffset = this.#replica?.storage.base.offset ?? 0;
     return baseOffset > logStart && isBaseLogStart(this) ? baseOffset : logStart;
   }
 
@@ -213,7 +220,7 @@ export class StreamLog implements GroupMachine, CountedLog {
   async mayApplyRetention(): Promise<boolean> {
     if (this.isCatalogue) return true;
     // A node can copy a recovered stream, and lead it, before its catalogue has the pause. The term shows the recovery.
-    if ((this.#replica?.leadingTerm ?? 0) > recoveryTermGap) await this.context.confirmCatalogue();
+    if ((this.#replica?.status.leadingTerm ?? 0) > recoveryTermGap) await this.context.confirmCatalogue();
     return !this.isRetentionPaused;
   }
 
@@ -243,20 +250,8 @@ export class StreamLog implements GroupMachine, CountedLog {
     this.watchers.forgetBatches();
   }
 
-  restoreProducers(producers: readonly StoredProducer[]): void {
-    this.machine.restoreProducers(producers);
-  }
-
-  addProduced(batch: BatchHeader): void {
-    this.machine.addProduced(batch);
-  }
-
-  restoreWriterSequence(sequence: Uint8Array | undefined): void {
-    this.machine.restoreWriterSequence(sequence);
-  }
-
-  closedBy(batch: BatchHeader): void {
-    this.machine.applyClose(batch);
+  get records(): RecordsMachine {
+    return this.machine;
   }
 
   forgetProducers(): void {
@@ -310,7 +305,7 @@ export class StreamLog implements GroupMachine, CountedLog {
   }
 
   recount(): void {
-    this.context.usage.count(this, this.#replica?.storedBytes ?? 0);
+    this.context.usage.count(this, this.#replica?.storage.storedBytes ?? 0);
     this.context.quotas.resized(this.#stored.id);
   }
 

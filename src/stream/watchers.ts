@@ -97,7 +97,7 @@ export class Watchers {
     });
     // No commit will follow, so the readers must continue at another node's copy.
     const stopStalls = replica.onLeadership(() => {
-      if (replica.isStuck) this.wake();
+      if (replica.status.isStuck) this.wake();
     });
     this.#stopListening = () => {
       stopCommits();

@@ -168,9 +168,9 @@ export class WriterTimeouts {
       return;
     }
     const { replica } = log;
-    const term = replica === undefined ? 1 : replica.leadingTerm;
+    const term = replica === undefined ? 1 : replica.status.leadingTerm;
     // rule open-stream-seeks-leader: after a restart or the leader's death, nobody would time the writer
-    if (replica?.leadership.kind === "unknown") replica.requestLeader();
+    if (replica?.status.leadership.kind === "unknown") replica.requestLeader();
     if (term === undefined) {
       // A checkpoint has replaced the log, and may have closed the stream.
       if (replica?.isLoaded === false && !replica.isCorrupt) void replica.ready();
@@ -234,7 +234,7 @@ export class WriterTimeouts {
       // rule confirm-before-abandoning: the close of a leader that is cut off from the writer could be committed later
       await log.replica?.confirm();
       if (this.#clock.monotonicMs() - beganMs >= stallMinMs || !this.#acceptsCalls()) this.#afterOutage(watch);
-      const isSameTerm = isHere(log) && (log.replica === undefined || log.replica.leadingTerm === watch.term);
+      const isSameTerm = isHere(log) && (log.replica === undefined || log.replica.status.leadingTerm === watch.term);
       if (isSameTerm && this.#isDue(log, watch)) await closeAbandoned(log);
     } catch (error) {
       this.#afterOutage(watch);

@@ -63,7 +63,7 @@ test("a leader with space accepts records only while a majority has space", { ti
   const stream = leader.local.get("s");
   const group = present(leader.driver.core.group(stream.id), "the leader is awake");
   const { term } = group;
-  const needsFullVoter = () => leader.driver.space.needsFullVoter(group);
+  const needsFullVoter = () => leader.driver.fullDisks.needsFullVoter(group);
   const allHave = (end: number) => nodes.every(({ local }) => local.byId(stream.id)?.highWatermark === end);
   const rejection = { reason: "disk_full", message: /no majority/ };
 

@@ -43,7 +43,8 @@ class Directed extends ArchiveCluster {
   }
 
   async untilEvicted({ id }: ArchiveLedger): Promise<void> {
-    const isEvicted = ({ log }: LocalStream) => log.replica?.segmentSizes().length === 1 && log.replica.base.offset > 0;
+    const isEvicted = ({ log }: LocalStream) =>
+      log.replica?.storage.segmentSizes().length === 1 && log.replica.storage.base.offset > 0;
     await this.until("the stream is evicted", () => this.leaderOf(id) && this.replicasOf(id).every(isEvicted));
     await this.wait(1_100);
   }
@@ -57,7 +58,7 @@ class Directed extends ArchiveCluster {
   }
 
   base(ledger: ArchiveLedger) {
-    return this.stream(ledger).log.replica?.base ?? assert.fail("the leader has no replica");
+    return this.stream(ledger).log.replica?.storage.base ?? assert.fail("the leader has no replica");
   }
 
   node({ id }: ArchiveLedger, role: "leader" | "follower"): CatalogueNode {
@@ -231,7 +232,7 @@ describe("uploads", () => {
     await cluster.fill(ledger, 5);
     await cluster.trim(ledger, ledger.end);
     for (let count = 0; count < 8; count++) await cluster.stream(ledger).fence(new Uint8Array(0));
-    const segments = () => cluster.stream(ledger).log.replica?.segmentSizes().at(-1)?.firstIndex;
+    const segments = () => cluster.stream(ledger).log.replica?.storage.segmentSizes().at(-1)?.firstIndex;
     const before = segments();
     await cluster.wait(3_000);
     assert.deepEqual([segments(), cluster.problems(ledger)], [before, ""]);
@@ -290,7 +291,7 @@ describe("evictions", () => {
     cluster.store.steer = () => "fails";
     await cluster.fill(ledger, 30);
     const [stream, before] = [cluster.stream(ledger), cluster.base(ledger).index];
-    await stream.changes.evict(stream.log.replica?.segmentSizes().at(-1)?.firstIndex ?? 0);
+    await stream.changes.evict(stream.log.replica?.storage.segmentSizes().at(-1)?.firstIndex ?? 0);
     assert.equal(cluster.base(ledger).index, before);
   });
 
@@ -346,7 +347,7 @@ describe("evictions", () => {
       return await read(request);
     };
     const { batches } = await stream.read({ startOffset: 1, maxBytes: 1, controlBatches: false });
-    assert.deepEqual([batches[0]?.batch.baseOffset, replica.base.offset > 1], [1, true]);
+    assert.deepEqual([batches[0]?.batch.baseOffset, replica.storage.base.offset > 1], [1, true]);
   });
 
   directed(
@@ -361,7 +362,7 @@ describe("evictions", () => {
       await cluster.untilEvicted(ledger);
       follower.start();
       const streamThere = () => follower.process?.streams.byId(ledger.id);
-      while (!streamThere()?.log.replica?.base.offset) await cluster.wait(0.05);
+      while (!streamThere()?.log.replica?.storage.base.offset) await cluster.wait(0.05);
       cluster.isolate(follower);
       const stream = streamThere() ?? assert.fail();
       await stream.ready();
@@ -373,7 +374,7 @@ describe("evictions", () => {
         "it has caught up",
         () => stream.log.machine.facts.archive?.version === cluster.list(ledger).version,
       );
-      assert.equal(stream.log.replica?.storedBytes, cluster.stream(ledger).log.replica?.storedBytes);
+      assert.equal(stream.log.replica?.storage.storedBytes, cluster.stream(ledger).log.replica?.storage.storedBytes);
       await cluster.readAll(ledger, stream);
     },
   );
@@ -383,7 +384,7 @@ describe("evictions", () => {
     cluster.store.steer = () => "fails";
     await cluster.fill(ledger, 30);
     const [stream, keys, { offset: lost }] = [cluster.stream(ledger), cluster.keysOf(ledger), cluster.base(ledger)];
-    const baseIndex = stream.log.replica?.segmentSizes().at(-1)?.firstIndex ?? 0;
+    const baseIndex = stream.log.replica?.storage.segmentSizes().at(-1)?.firstIndex ?? 0;
     await stream.change(controlKinds.trim, { logStart: 0, baseIndex });
     await stream.log.replica?.truncatePrefix(baseIndex);
     cluster.store.steer = () => undefined;

@@ -42,8 +42,7 @@ export const records = (text: string) => ({
 /** A state machine that ignores all batches. */
 export const idleMachine: GroupMachine = {
   ...{ needsRecords: false, settings: anyState.settings, logStart: 0 },
-  ...{ restore() {}, restoreProducers() {}, addProduced() {}, forgetProducers() {} },
-  ...{ apply() {}, truncate() {}, committed() {} },
+  ...{ restore() {}, apply() {}, truncate() {}, committed() {} },
   admit: () => undefined,
   snapshot: () => anyState,
 };
@@ -178,7 +177,7 @@ export class ReplicaNode {
     await makeLog(folder, voters ?? (isNamed ? [self, ...others] : others));
     const node = new ReplicaNode(folder, self, instead, { settings, broken });
     await before(node.log);
-    if (isDormant) node.driver.allowDormancy();
+    if (isDormant) node.driver.dormancy.allow();
     const log = present(node.driver.options.folder.log(group), "it was made");
     const replica = node.driver.add(log, self, { mayBeDormant: isDormant });
     added(replica);

@@ -58,7 +58,7 @@ export class ArchivePass {
   /** Seals the active segment of a stream that is closed or slow. Smaller segments stay local. */
   async #seal(): Promise<Work | undefined> {
     const { settings } = this.#facts;
-    const active = this.#replica.segmentSizes().at(-1);
+    const active = this.#replica.storage.segmentSizes().at(-1);
     const isLarge = active !== undefined && active.sizeBytes >= this.#context.sizes.sealedMinBytes;
     if (!isLarge || !hasLocalRetention(settings) || active.firstIndex >= this.#replica.commit.index) return undefined;
     const offset = Math.max(await this.#offsetOf(active), this.#stream.logStart);
@@ -74,7 +74,7 @@ export class ArchivePass {
    */
   async #restartList(): Promise<Work | undefined> {
     const { archive, logStart } = this.#facts;
-    const { base } = this.#replica;
+    const { base } = this.#replica.storage;
     const end = archive && endOf(archive);
     const isObsolete = end && (end.index < base.index || (archive.first !== undefined && end.offset <= logStart));
     if (archive === undefined ? (await this.#uploadEnd(base)) === undefined : !isObsolete) return undefined;
@@ -93,7 +93,7 @@ export class ArchivePass {
   async #closeGap(): Promise<void> {
     const { archive, logStart } = this.#facts;
     const { id, name, log } = this.#stream;
-    const baseOffset = this.#replica.base.offset;
+    const baseOffset = this.#replica.storage.base.offset;
     // Without a list, clients have been told that the stream begins at the base.
     if (archive === undefined) throw lostBeforeBase(name, logStart, baseOffset, "the log has lost that list");
     const relisted = await relist(this.#context, log, this.#replica, archive);
@@ -140,7 +140,7 @@ export class ArchivePass {
     if (!hasLocalRetention(this.#facts.settings)) return undefined;
     const { commit } = this.#replica;
     // A segment is sealed once the next checkpoint is committed.
-    const segments = this.#replica
+    const segments = this.#replica.storage
       .segmentSizes()
       .filter(({ firstIndex }) => firstIndex >= start.index && firstIndex < commit.index);
     let bytes = 0;
@@ -158,7 +158,7 @@ export class ArchivePass {
     const list = this.#currentList;
     const { localRetentionBytes, localRetentionAgeS } = this.#facts.settings;
     if (list?.first === undefined) return undefined;
-    const segments = this.#replica.segmentSizes();
+    const segments = this.#replica.storage.segmentSizes();
     const bySize = localRetentionBytes === 0 ? 0 : firstKept(segments, localRetentionBytes);
     let count = 0;
     for (const next of segments.slice(1)) {
@@ -182,7 +182,7 @@ export class ArchivePass {
     const [context, replica] = [this.#context, this.#replica];
     const cached: ReadPage = (page) => this.#reader.page(this.#listed(list), page);
     const pieces = [];
-    for await (const object of objectsOf(list, replica.base.index, (page) =>
+    for await (const object of objectsOf(list, replica.storage.base.index, (page) =>
       ensurePage(context, replica, page, cached),
     )) {
       if (object.start.index >= endIndex) break;
@@ -198,7 +198,7 @@ export class ArchivePass {
   async #expire(): Promise<Work | undefined> {
     const list = this.#currentList;
     const { settings, logStart } = this.#facts;
-    const baseOffset = this.#replica.base.offset;
+    const baseOffset = this.#replica.storage.base.offset;
     if (list?.first === undefined || logStart >= baseOffset || logStart > list.first.offset) return undefined;
     const { retentionBytes, retentionAgeS } = settings;
     const ageMicros = retentionAgeS * 1e6;
@@ -252,7 +252,7 @@ export class ArchivePass {
   /** Whether the record at `offset` has reached `ageS`. A record that has left the disk has reached any age. */
   async #isOld(offset: number, ageS: number): Promise<boolean> {
     if (ageS === 0) return false;
-    const localOffset = Math.max(this.#replica.base.offset, this.#stream.logStart);
+    const localOffset = Math.max(this.#replica.storage.base.offset, this.#stream.logStart);
     if (offset < localOffset) return true;
     const [micros, ageMicros] = [await this.#stream.log.times.of(offset), ageS * 1e6];
     const now = this.#context.time.now();
@@ -274,13 +274,13 @@ export class ArchivePass {
 
   #listed(list: ArchiveList): ListedStream {
     const { id, name } = this.#stream;
-    return { id, name, list, baseIndex: this.#replica.base.index };
+    return { id, name, list, baseIndex: this.#replica.storage.base.index };
   }
 
   /** The committed list, if it reaches the local log. */
   get #currentList(): ArchiveList | undefined {
     const { archive } = this.#facts;
-    return archive && endOf(archive).index >= this.#replica.base.index ? archive : undefined;
+    return archive && endOf(archive).index >= this.#replica.storage.base.index ? archive : undefined;
   }
 
   get #facts(): StreamFacts {

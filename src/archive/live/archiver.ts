@@ -50,7 +50,11 @@ export class Archiver {
     const { archive, settings } = stream.log.machine.facts;
     if (archive === undefined) {
       if (!hasLocalRetention(settings)) return false;
-      if (replica.storedBytes < this.#context.sizes.sealedMinBytes && replica.segmentSizes().length === 1) return false;
+      if (
+        replica.storage.storedBytes < this.#context.sizes.sealedMinBytes &&
+        replica.storage.segmentSizes().length === 1
+      )
+        return false;
     }
     const idle = this.#idle.get(stream);
     return idle?.commitIndex !== replica.commit.index || (nowMicros ?? 0) >= idle.untilMicros;
@@ -109,13 +113,14 @@ export class Archiver {
       return this.#forget(stream);
     }
     this.#idle.delete(stream);
-    if (replica.isOnDemand) await replica.wake();
+    if (replica.status.isOnDemand) await replica.wake();
     else replica.requestLeader();
-    if (replica.leadership.kind !== "here") return this.#forget(stream);
+    if (replica.status.leadership.kind !== "here") return this.#forget(stream);
     // A new leader may not know yet that its predecessor's last list is committed.
     await stream.confirm();
 
-    const progress = () => `${stream.log.machine.facts.archive?.version} ${replica.base.index} ${stream.logStart}`;
+    const progress = () =>
+      `${stream.log.machine.facts.archive?.version} ${replica.storage.base.index} ${stream.logStart}`;
     const before = progress();
     let hasFailed = false;
     for (const step of pass.steps) {
@@ -163,8 +168,8 @@ function usableReplicaOf({ log }: LocalStream): Replica | undefined {
 function sealedBytesOf({ log: { machine, replica } }: LocalStream): number {
   const { archive, settings } = machine.facts;
   if (replica === undefined || !hasLocalRetention(settings)) return 0;
-  const bytes = archive === undefined ? replica.storedBytes : unarchivedBytesOf(replica, archive);
-  return Math.max(bytes - (replica.segmentSizes().at(-1)?.sizeBytes ?? 0), 0);
+  const bytes = archive === undefined ? replica.storage.storedBytes : unarchivedBytesOf(replica, archive);
+  return Math.max(bytes - (replica.storage.segmentSizes().at(-1)?.sizeBytes ?? 0), 0);
 }
 
 function isExpected(error: unknown): error is Error {

@@ -98,7 +98,7 @@ export class NodeArchive implements StreamArchive {
     const isSweeper = () =>
       logs.isServing() &&
       streams.catalogue.facts.archiveId !== undefined &&
-      catalogue.replica?.leadership.kind === "here";
+      catalogue.replica?.status.leadership.kind === "here";
     const shortenedIndex = () => streams.catalogue.facts.shortenedIndex ?? 0;
     this.#survey = new Survey(this.#context, streams, logs);
     this.#sweep = new ObjectSweep(

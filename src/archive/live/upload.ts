@@ -103,7 +103,7 @@ export function ensurePage(
       entries.push((await rebuilt(endOf({ start, entries }), level - 1)).object);
     return pageObjectOf({ start, entries });
   };
-  const isLocal = page.start.index >= replica.base.index;
+  const isLocal = page.start.index >= replica.storage.base.index;
   return ensureStored(context, objectKeyOf(replica.group, page), {
     verify: async (bytes) => verifiedPage(page, bytes),
     original: async () => (isLocal ? await rebuilt(page.start, page.level) : pageObjectOf(await cached(page))).bytes,
@@ -129,7 +129,7 @@ async function ensureStored<Content extends object>(
 
 /** The position before the replica's base, for a list that begins there. */
 export async function basePositionOf(replica: Replica, bytes: number): Promise<ArchivePosition> {
-  const { index, offset } = replica.base;
+  const { index, offset } = replica.storage.base;
   const [checkpoint] = await batchesFrom(replica, index, { belowIndex: index + 1, maxBytes: 1 });
   const before = present(checkpoint && predecessorOf(checkpoint), "a log begins with a checkpoint");
   return { index, offset, term: before.term, digest: before.digest.slice(), appendTimeMicros: 0, bytes };

@@ -129,7 +129,7 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
     isCatalogueCurrent: () => replicating.logs.isCatalogueCurrent,
     streams: () => streams.catalogue.streams(),
     entry: (id) => streams.catalogue.stream(id),
-    dormancy: () => (driver.hasDormancy ? sweep : undefined),
+    dormancy: () => (driver.dormancy.isAllowed ? sweep : undefined),
     isUp: (peer) => others.member(peer)?.state === "alive",
     isDiskFull: replicating.isFull,
     obstacle: () => catalogueProblem(replicating) ?? (isSoleVoter(replicating) ? seedsProblem(replicating) : undefined),

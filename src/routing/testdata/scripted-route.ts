@@ -206,15 +206,31 @@ export class ScriptedGroup {
     };
     const replica: Pick<Replica, keyof Replica> = {
       group: this.id,
-      get leadership() {
-        return leadership();
+      status: {
+        get leadership() {
+          return leadership();
+        },
+        leadingTerm: undefined,
+        leaderlessMs: 0,
+        isSoleVoter: false,
+        isOnDemand: false,
+        isDormant: false,
+        isStuck: false,
       },
-      leadingTerm: undefined,
+      storage: {
+        base: { index: 0, offset: 0 },
+        get durableEnd() {
+          return never();
+        },
+        storedBytes: 0,
+        corruption: undefined,
+        segmentSizes: never,
+        rejectIfIncomplete: never,
+      },
       isArchiving: false,
       isNew: false,
       wasRead: () => false,
       unloadProducers: () => false,
-      durableOffset: 0,
       requestLeader: () => {
         this.leaderRequests += 1;
       },
@@ -229,23 +245,15 @@ export class ScriptedGroup {
         return isIncomplete();
       },
       seekLeader: () => {},
-      checkEndKnown: never,
-      isOnDemand: false,
-      isDormant: false,
-      isStuck: false,
       hasAllCommitted: false,
       isClosed: false,
       logClosed: never,
       recovered: () => {},
       wake: never,
       lagMs: 0,
-      leaderlessMs: 0,
-      storedBytes: 0,
       isCorrupt: false,
-      corruption: undefined,
       loadError: undefined,
       isLoaded: true,
-      base: { index: 0, offset: 0 },
       commitApplied: async () => {},
       whenCommitted: async (index) => {
         this.awaitedIndex = index;
@@ -274,7 +282,6 @@ export class ScriptedGroup {
       snapshot: never,
       roleChanged: never,
       baseIndexFor: never,
-      segmentSizes: never,
       truncatePrefix: never,
       lastCheckpoint: never,
     };

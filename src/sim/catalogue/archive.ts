@@ -208,7 +208,7 @@ class Run {
       void replica.ready();
       const { archive: list, logStart } = log.machine.facts;
       if (!replica.isLoaded || replica.isIncomplete || highWatermark < ledger.end) return "has a replica that lags";
-      const segments = replica.segmentSizes().length;
+      const segments = replica.storage.segmentSizes().length;
       if (segments > localSegmentsMax) return `has ${segments} segments on a disk`;
       if (logStart > (list?.first?.offset ?? logStart)) return "lists trimmed records";
       const keptIndex = list === undefined ? Number.POSITIVE_INFINITY : keptStartOf(list).index;

@@ -319,7 +319,7 @@ export class SimNode {
       },
       run: (work) => clock.run(work),
     };
-    if (plan.dormancy) driver.allowDormancy();
+    if (plan.dormancy) driver.dormancy.allow();
     driver.wakeFailed = ({ group }, error) => {
       const record = groups.get(group);
       if (record && isCorruption(error)) this.#after(process, 0, () => this.#groups.rebuild(process, record));

@@ -14,7 +14,12 @@ import { ChangeList } from "./change-list.ts";
 export interface QuotaLog {
   readonly name: string;
   readonly stored: { readonly id: number };
-  readonly replica: Pick<Replica, "storedBytes" | "commit" | "leadingTerm"> | undefined;
+  readonly replica: QuotaReplica | undefined;
+}
+
+interface QuotaReplica extends Pick<Replica, "commit"> {
+  readonly status: Pick<Replica["status"], "leadingTerm">;
+  readonly storage: Pick<Replica["storage"], "storedBytes">;
 }
 
 /** The size of one copy. `bytes` and `endIndex` include the appends that are admitted, but not yet committed. */
@@ -172,7 +177,7 @@ export class Ledger {
     const { replica } = entry.log;
     const commitBefore = entry.commitIndex;
     // A stream that has moved away keeps its size.
-    entry.storedBytes = replica?.storedBytes ?? entry.storedBytes;
+    entry.storedBytes = replica?.storage.storedBytes ?? entry.storedBytes;
     entry.commitIndex = replica?.commit.index ?? entry.commitIndex;
     const { storedBytes } = entry;
     // The log has any part of the pending appends.
@@ -199,12 +204,12 @@ export class Ledger {
 }
 
 function isLeader({ log }: Entry): boolean {
-  return log.replica?.leadingTerm !== undefined;
+  return log.replica?.status.leadingTerm !== undefined;
 }
 
 function ownReport(entry: Entry): SizeReport {
   const { log, ownBytes: bytes, ownEndIndex: endIndex, commitIndex } = entry;
-  return { id: log.stored.id, bytes, endIndex, commitIndex, leadingTerm: log.replica?.leadingTerm ?? 0 };
+  return { id: log.stored.id, bytes, endIndex, commitIndex, leadingTerm: log.replica?.status.leadingTerm ?? 0 };
 }
 
 function count(entry: Entry, node: string, { bytes, endIndex, commitIndex, leadingTerm }: SizeReport): void {

@@ -18,7 +18,9 @@ function cluster(nodeCount: number, streamCount: number, delay = async () => {})
   const nodes = Array.from({ length: nodeCount }, (_, node) => {
     const streams = Array.from({ length: streamCount }, (_, id) => {
       const replica =
-        id % nodeCount === node ? { storedBytes: 1, commit: { index: 1, offset: 0 }, leadingTerm: 1 } : undefined;
+        id % nodeCount === node
+          ? { storage: { storedBytes: 1 }, commit: { index: 1, offset: 0 }, status: { leadingTerm: 1 } }
+          : undefined;
       return { log: { name: `u/al/${id}`, stored: { id }, replica } };
     });
     const catalogue = { end: streamCount, facts: { quotas: [quota] } };
@@ -51,7 +53,7 @@ function cluster(nodeCount: number, streamCount: number, delay = async () => {})
       started();
       if (rejection) return 0;
       await delay();
-      present(node(id).streams[id]?.log.replica, "the leader has a copy").storedBytes += bytes;
+      present(node(id).streams[id]?.log.replica, "the leader has a copy").storage.storedBytes += bytes;
       await delay();
       return bytes;
     });

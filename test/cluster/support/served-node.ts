@@ -214,7 +214,7 @@ export class ServedNode {
 
   /** Whether it leads a stream. A follower may not know a new stream yet. */
   leads(name: string): boolean {
-    return this.local.has(name) && this.local.get(name).log.replica?.leadership.kind === "here";
+    return this.local.has(name) && this.local.get(name).log.replica?.status.leadership.kind === "here";
   }
 
   /** Whether it has a stream's log. */

@@ -4,7 +4,12 @@ import { Registry } from "prom-client";
 import { type ConsumerSources, registerConsumerMetrics } from "./consumer-metrics.ts";
 
 test("a group's lag counts its open, skipped and unread records, and users share a series", async () => {
-  const log = { replica: { leadership: { kind: "here" } }, isLoaded: true, logStart: 0, highWatermark: 1_000 };
+  const log = {
+    replica: { status: { leadership: { kind: "here" } } },
+    isLoaded: true,
+    logStart: 0,
+    highWatermark: 1_000,
+  };
   const progress = { nextOffset: 900, open: [{}], backlogs: [{ count: 20 }], delayed: 0 };
   const group = { streamId: 1, stream: "orders", name: "mail", ...progress };
   const ofUsers = [0, 500].map((nextOffset) => ({ ...group, stream: `u/${nextOffset}/s`, nextOffset }));

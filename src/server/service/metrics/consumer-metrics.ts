@@ -197,7 +197,10 @@ class ConsumerLags {
     if (log === undefined) return undefined;
     if (log.replica === undefined) return this.#remote.get(streamId);
     // If the log isn't loaded, use the offset where its files begin. That offset misses a trim in the first segment.
-    return { logStart: log.isLoaded ? log.logStart : log.replica.base.offset, highWatermark: log.highWatermark };
+    return {
+      logStart: log.isLoaded ? log.logStart : log.replica.storage.base.offset,
+      highWatermark: log.highWatermark,
+    };
   }
 
   #failed(error: unknown): void {
@@ -216,6 +219,6 @@ class ConsumerLags {
 /** A sole voter counts as the leader even before an election, because it elects itself only on demand. */
 function isLedHere({ log }: LocalStream): boolean {
   if (log.replica === undefined) return false;
-  const { kind } = log.replica.leadership;
+  const { kind } = log.replica.status.leadership;
   return kind === "here" || (kind === "unknown" && log.stored.nodes.length <= 1);
 }

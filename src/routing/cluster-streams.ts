@@ -283,9 +283,7 @@ export class ClusterStreams implements Streams<ServedStream> {
     const { peers } = this.#context;
     const gone = () => streamNotFound(`with id ${group}`);
     const request = { clusterId: peers.clusterId, group: fromPosition(group) };
-    // A deletion stops the stream's move.
-    const routed = { id: group, replica, gone, mayBeMisplaced: true };
-    return await new LeaderRoute(this.#context, routed, itself).lead<number>({
+    return await new LeaderRoute(this.#context, { id: group, replica, gone }, itself).lead<number>({
       label: { what: `Cannot close the log of the stream with id ${group}`, stream: "" },
       here: () => replica?.end() ?? Promise.reject(new NotLeaderError(group, null)),
       there: async (node, options) =>

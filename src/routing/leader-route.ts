@@ -55,8 +55,6 @@ export interface RouteContext {
   readonly probes?: PeerProbes;
   /** Nodes that hold a group, in the order in which to ask them. This node may be among them. */
   readonly holders: (group: number) => readonly string[];
-  /** All nodes of the cluster. */
-  readonly members?: () => readonly string[];
   /** Whether gossip considers another node alive. */
   readonly isAlive: (node: string) => boolean;
   /** Fires when `isAlive` may have changed. */
@@ -70,8 +68,6 @@ export interface RoutedGroup {
   readonly id: number;
   /** Undefined if its log is not on this node. */
   readonly replica: Replica | undefined;
-  /** Its voters may stay outside its placement, so other nodes are asked if the holders don't help. */
-  readonly mayBeMisplaced?: boolean;
   /** The error for a stream that was deleted. */
   gone(): TailraceError;
 }
@@ -101,8 +97,6 @@ export type Failure =
 const askOthersAfterMs = 200;
 /** The first voter of a new group waits longer: unless its election times out, no other node can lead. */
 const firstElectionMaxMs = 1_500;
-/** These attempts take half a second, in which a dormant group usually wakes. */
-const holderAttempts = 6;
 const successorMaxWaitMs = 1_000;
 const backoffMinMs = 10;
 const backoffMaxMs = 200;
@@ -312,21 +306,13 @@ export class LeaderRoute {
     }
     const known = likely();
     if (known !== undefined || waits.isEnded) return known;
-    const others = this.#others(attempt).filter((node) => node !== this.#expected);
+    const others = otherHolders(this.#context, this.#group.id).filter((node) => node !== this.#expected);
     const alive = others.filter(isAlive);
     const candidates = alive.length > 0 ? alive : others;
     const next = candidates[attempt % Math.max(candidates.length, 1)];
     if (next !== undefined && leftMs() > 0) return next;
     await this.#untilKnown(leftMs());
     return this.#known();
-  }
-
-  #others(attempt: number): readonly string[] {
-    const { members, peers } = this.#context;
-    const holders = otherHolders(this.#context, this.#group.id);
-    if (!this.#group.mayBeMisplaced || members === undefined) return holders;
-    const haveFailed = attempt >= holderAttempts || (holders.length === 0 && !this.#hasVotingReplica);
-    return haveFailed ? members().filter((node) => node !== peers.self) : holders;
   }
 
   /**

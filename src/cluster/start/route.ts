@@ -92,7 +92,6 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
     leaderlessMs: () => readiness?.leaderlessMs ?? 0,
     holders,
     near: new NearNodes(() => membership.members(), holders),
-    members: () => membership.members().map(({ id }) => id),
     isAlive: (peer) => membership.isAlive(peer),
     onMembers: (listener) => membership.onChange(listener),
   });
@@ -231,10 +230,10 @@ function holdersOf(group: number, streams: LocalStreams, { driver, membership }:
   const named = streams.catalogue.nodesOf(group);
   const voters = (driver.group(group)?.voters ?? []).map(nodeOf);
   const members = membership.members();
-  // A stream that a standalone node created stays on that node until it gets a placement. The catalogue doesn't say
-  // which node that is, so all members are asked.
-  const unplaced = named.length > 0 ? [] : members.filter(({ isSelf }) => !isSelf).map(({ id }) => id);
-  const all = [...new Set([...named, ...voters, ...unplaced])].filter((node) => node !== "");
+  // Voters follow the placement, unless a standalone node has given the stream none, or a deletion has stopped its move.
+  const isPlaced = named.length > 0 && streams.catalogue.stream(group)?.isDeleting !== true;
+  const others = isPlaced ? [] : members.filter(({ isSelf }) => !isSelf).map(({ id }) => id);
+  const all = [...new Set([...named, ...voters, ...others])].filter((node) => node !== "");
   const up = new Set(members.filter(({ state }) => state === "alive").map(({ id }) => id));
   return [...all.filter((node) => up.has(node)), ...all.filter((node) => !up.has(node))];
 }

@@ -8,6 +8,9 @@ import { durableEndOf } from "../raft/quorum.ts";
 import { type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 import type { ReplicaGroup } from "../replica/replica-group.ts";
 
+/** A leadership transfer takes a few round trips. */
+const betweenLeadersMs = 1_000;
+
 /** A follower of a group that this node leads: a voter, or a non-voter that fetches from this node. */
 export interface FollowerStatus {
   readonly replica: ReplicaId;
@@ -52,6 +55,11 @@ export function lacksLeader(g: Group): boolean {
   const upstream = upstreamOf(g);
   const isFetching = role.kind === "follower" && upstream !== undefined && isUnanswered(upstream);
   return !isLed(g) && !(isFetching && term === 1 && log.end === 1);
+}
+
+/** Whether the leader has only just left, as it does in many groups when leaders move back after a node's restart. */
+export function isBetweenLeaders({ wasLed, leaderlessSinceMs }: Group, nowMs: number): boolean {
+  return wasLed && leaderlessSinceMs !== undefined && nowMs < leaderlessSinceMs + betweenLeadersMs;
 }
 
 /**

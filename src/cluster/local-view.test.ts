@@ -29,7 +29,7 @@ test("a node holds a stream that is moving away for as long as the node is one o
     isDeleting: false,
   };
   const holdersWith = (nodes: readonly string[]) => {
-    const tally = new Tally(1, () => true);
+    const tally = new Tally(1, () => true, { monotonicMs: () => 0 });
     tally.add(stream, groupOn(nodes));
     return Object.fromEntries(tally.holds);
   };

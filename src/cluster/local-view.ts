@@ -5,6 +5,7 @@
  */
 
 import { sleep } from "../base/sleep.ts";
+import type { Clock } from "../host/clock.ts";
 import { type Member, type MemberList, mayBeUp } from "../model/member.ts";
 import { isSystemName } from "../model/stream-name.ts";
 import type { DormantSweep } from "../placement/sweep.ts";
@@ -29,7 +30,7 @@ import { barredNodes, type StoredPolicy, type StoredStream } from "../wire/catal
 import { downgradeOf } from "../wire/downgrade.ts";
 import { archiveFeature } from "../wire/features.ts";
 import { ClusterAdmin, type ClusterAdminOptions } from "./cluster-admin.ts";
-import { isLed, isResting, lacksLeader, leaderOf, likelyLeaderOf, nodesOf } from "./group-status.ts";
+import { isBetweenLeaders, isLed, isResting, lacksLeader, leaderOf, likelyLeaderOf, nodesOf } from "./group-status.ts";
 import { type LedGroup, lagsOf, unstartedLag } from "./lag.ts";
 import { mismatchNotices } from "./mismatches.ts";
 import type { PeerHealthCache } from "./peer-health.ts";
@@ -199,8 +200,9 @@ export class LocalView extends ClusterAdmin implements ClusterView {
     const streamsUnknown = meta?.commitIsCurrent !== true;
     const members = nodes.members();
     const up = new Set(members.filter(mayBeUp).map(({ id }) => id));
-    const tally = new Tally(namesMax, (id) => up.has(id));
-    if (meta && !isLed(meta)) tally.leaderless(metaGroup, metaName, meta.log.voters);
+    const tally = new Tally(namesMax, (id) => up.has(id), clock);
+    if (meta && !isLed(meta) && !isBetweenLeaders(meta, clock.monotonicMs()))
+      tally.leaderless(metaGroup, metaName, meta.log.voters);
     await this.#visitStreams((stream) => {
       counts[isSystemName(stream.creation.name) ? "systemStreams" : "streams"] += 1;
       if (!driver.dormancy.isAllowed || driver.core.group(stream.id) || sweep.lacks(stream)) stored.push(stream);
@@ -387,10 +389,12 @@ export class Tally {
   readonly withoutLeader: { count: number; first: LeaderlessGroup[] } = { count: 0, first: [] };
   readonly #namesMax: number;
   readonly #isUp: (node: NodeId) => boolean;
+  readonly #clock: Pick<Clock, "monotonicMs">;
   /** Dormant replicas share their sets of voters. */
   readonly #nodesOf = new Map<readonly ReplicaId[], readonly NodeId[]>();
 
-  constructor(namesMax: number, isUp: (node: NodeId) => boolean) {
+  constructor(namesMax: number, isUp: (node: NodeId) => boolean, clock: Pick<Clock, "monotonicMs">) {
+    this.#clock = clock;
     this.#namesMax = namesMax;
     this.#isUp = isUp;
   }
@@ -411,7 +415,7 @@ export class Tally {
       return;
     }
     const leader = likelyLeaderOf(g);
-    if (lacksLeader(g)) this.leaderless(id, name, g.log.voters);
+    if (lacksLeader(g) && !isBetweenLeaders(g, this.#clock.monotonicMs())) this.leaderless(id, name, g.log.voters);
     if (leader !== undefined) this.#addLeader(name, leader);
   }
 

@@ -298,6 +298,8 @@ export interface Group {
   activeAtMs: number;
   /** Since when the replica has had no word from a leader, even through its upstream. Undefined while it has. */
   leaderlessSinceMs: number | undefined;
+  /** Whether the replica has had such word since it was opened. */
+  wasLed: boolean;
   /** Until this time, something waits for a leader. */
   neededUntilMs: number;
 }
@@ -353,6 +355,7 @@ export function openGroup(
     recordedCommit: opened.recordedCommit ?? 0,
     activeAtMs: 0,
     leaderlessSinceMs: undefined,
+    wasLed: false,
     neededUntilMs: 0,
   };
 }

@@ -42,6 +42,7 @@ export function trackLeader(g: Group, context: StepContext): void {
     ? !upstream.reportsLag || currentAtMs(g, nowMs, context) !== never
     : g.role.kind === "leader" || isOnlyVoter(g);
   g.leaderlessSinceMs = isLed ? undefined : (g.leaderlessSinceMs ?? nowMs);
+  g.wasLed ||= isLed;
 }
 
 /** Returns the latest time at which `reportedCommit` is known to have been the group's commit index. */

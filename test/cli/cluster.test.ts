@@ -31,8 +31,6 @@ class FakeCluster implements ClusterView {
   leader = "a";
   readonly servers: { -readonly [Key in keyof ServerStatus]: ServerStatus[Key] }[];
   readonly asked: unknown[] = [];
-  /** The streams without a leader in the next reports. */
-  leaderless: string[][] = [];
 
   constructor(self: string, servers: readonly ServerStatus[]) {
     this.#self = self;
@@ -48,7 +46,6 @@ class FakeCluster implements ClusterView {
   }
 
   async describe(): Promise<ClusterStatus> {
-    const first = (this.leaderless.shift() ?? []).map((name) => ({ name, voters: ["a", "b"], replaced: [] }));
     return {
       id: "0123456789abcdef",
       leader: this.leader,
@@ -56,7 +53,7 @@ class FakeCluster implements ClusterView {
       voters: ["a", "b", "c"],
       votersWanted: 3,
       streams: 2,
-      leaderless: { count: first.length, first },
+      leaderless: { count: 0, first: [] },
       servers: this.servers,
     };
   }
@@ -181,18 +178,6 @@ describe("a cluster", () => {
     const { code, stdout } = await cluster("status", "--strict");
     assert.deepEqual([code, /^problem/m.test(stdout), /^warning/m.test(stdout)], [1, false, true]);
     assert.equal((await cluster("status", "--strict", "--watch")).code, 2);
-  });
-
-  test("status reports the streams that stay without a leader, not those that change it", { timeout }, async () => {
-    two.views.b.leaderless = [["moved"], ["moving"]];
-    assert.equal((await cluster("status")).code, 0);
-    two.views.b.leaderless = [
-      ["moved", "stuck"],
-      ["moving", "stuck"],
-    ];
-    const { code, stdout } = await cluster("status");
-    assert.equal(code, 1);
-    assert.match(stdout, /^problem: 1 stream has no leader and can't be appended to: stuck\./m);
   });
 
   test("status without a quorum is a failure", { timeout }, async () => {

@@ -504,3 +504,42 @@ directed("an only voter that has lost its journal repeats no term", { observers:
     await operator.cure();
   }
 });
+
+directed("the status doesn't report a stream that is between two leaders", { voters: 3 }, async (stage) => {
+  const { app, operator, scene } = stage;
+  const { cluster, world } = scene;
+  app.feed("s", { count: 1 });
+  await Promise.all(scene.loops);
+  // An election waits for the votes to be synced.
+  for (const machine of cluster.members) machine.disk.slowness = 20;
+  for (const [name, to] of [
+    ["s", "a"],
+    ["s", "b"],
+    ["_meta", "a"],
+    ["_meta", "b"],
+  ] as const) {
+    let isDone = false;
+    const transfer = app.client.services.cluster.transferLeadership({ which: { case: "stream", value: name }, to }).finally(() => {
+      isDone = true;
+    });
+    for (; !isDone; await world.sleep(2))
+      assert.deepEqual((await operator.commands.status())?.cluster.leaderlessStreams, []);
+    await transfer;
+  }
+  for (const machine of cluster.members) machine.disk.slowness = 1;
+});
+
+directed("the status names a stream whose only replica is on a dead node", { voters: 3 }, async (stage) => {
+  const { app, operator, scene } = stage;
+  app.feed("s", { count: 1, replicationFactor: 1 });
+  await scene.world.sleep(6_000);
+  const { stream } = await app.client.services.streams.getStream({ name: "s" });
+  const machine = scene.cluster.machineOf(stream?.replicas?.leader ?? "");
+  const restart = machine.beginOutage();
+  machine.cutPower();
+  await scene.world.sleep(15_000);
+  const findings = findingsOf(present(await operator.commands.status(), "a node answers"), Date.now());
+  const advice = `can't be appended to: s\\b.*"tailrace cluster recover ${machine.nodeId}"`;
+  assert.match(findings.map(({ what, todo }) => `${what}. ${todo}`).join(), new RegExp(advice));
+  restart();
+});

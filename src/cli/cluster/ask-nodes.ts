@@ -3,7 +3,6 @@
  * @module
  */
 
-import { setTimeout as sleep } from "node:timers/promises";
 import { isRefused, type TlsProblem, tlsProblem } from "../../base/http2-errors.ts";
 import { errorMessageOf } from "../../base/thrown.ts";
 import { RequestError } from "../../client/index.ts";
@@ -27,23 +26,6 @@ const askTimeoutMs = 2000;
 
 /** A node that gossip reports as alive may be far away. Connecting and asking take up to four round trips. */
 const aliveTimeoutMs = 4 * roundTripMaxMs;
-
-/** A leadership transfer takes a few round trips. */
-const recheckMs = 1000;
-
-/** Like `overview`, but omits streams that were only between two leaders, as many are after a node's restart. */
-export async function steadyOverview(askFirst: () => Promise<StatusResponse>): Promise<Overview> {
-  const earlier = await overview(await askFirst());
-  const names = new Set(earlier.cluster.leaderlessStreams.map(({ name }) => name));
-  if (names.size === 0 || earlier.unreached.length > 0) return earlier;
-  await sleep(recheckMs);
-  const later = await overview(await askFirst());
-  const { cluster, unreached } = later;
-  const isTruncated = Math.max(names.size, cluster.leaderlessStreams.length) >= namesMax;
-  if (isTruncated || unreached.length > 0) return later;
-  const leaderlessStreams = cluster.leaderlessStreams.filter(({ name }) => names.has(name));
-  return { ...later, cluster: { ...cluster, leaderlessStreams, leaderless: BigInt(leaderlessStreams.length) } };
-}
 
 /** Queries all other nodes that `first` lists, and combines the answers. */
 export async function overview(first: StatusResponse): Promise<Overview> {

@@ -15,7 +15,7 @@ import { Failover } from "../common/failover.ts";
 import { isOlderNode, sentences } from "../common/failure.ts";
 import { jsonLine, printResult, printResults, standardOutput } from "../common/output.ts";
 import { exitOnSignals } from "../common/stop-signal.ts";
-import { steadyOverview } from "./ask-nodes.ts";
+import { overview } from "./ask-nodes.ts";
 import { membersText, serverJson, statusJson, statusText } from "./printer.ts";
 import { watchCluster } from "./watch.ts";
 
@@ -26,8 +26,8 @@ export async function clusterStatus(options: ClientOptions & { watch?: boolean; 
   const server = await reachableFirst(options.server);
   const text = (seen: Overview) => (json ? jsonLine(statusJson(seen, Date.now())) : statusText(seen, Date.now()));
   if (watch) return await watchCluster(server, text);
-  const seen = await new Failover(server).withClient(({ cluster }) =>
-    steadyOverview(() => cluster.getServers({ namesMax })),
+  const seen = await new Failover(server).withClient(async ({ cluster }) =>
+    overview(await cluster.getServers({ namesMax })),
   );
   await standardOutput().write(text(seen));
   const hasFailed = findingsOf(seen, Date.now()).some(({ severity }) => strict || severity === "problem");

@@ -14,8 +14,8 @@ import { loadId } from "../log/format/folder-id.ts";
 import { BootstrapFile, type CopyRecord, readCopyRecord } from "../membership/bootstrap-file.ts";
 import { resumeHint } from "../model/branch.ts";
 import { metaGroup } from "../model/stream-name.ts";
+import { isOwnLog } from "../replica/own-log.ts";
 import { changingFolder, noDataFolder, readingFolder } from "./check/open-folder.ts";
-import { isOwnLog } from "./check/voters.ts";
 import { recordLoss } from "./record-loss.ts";
 
 /** Returns `undefined` if the folder is not marked as a copy. */

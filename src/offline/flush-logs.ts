@@ -17,11 +17,12 @@ import {
 } from "../log/state/group-state.ts";
 import type { LogPosition } from "../log/state/types.ts";
 import type { StoredBatch } from "../model/batch.ts";
+import { isSuccessor } from "../replica/own-log.ts";
 import { checkpointPrefixBytes, decodeCheckpoint, encodeVoters } from "../wire/checkpoint.ts";
 import type { JournaledBatches } from "./check/journal-check.ts";
 import { logFolderPath } from "./check/segment-places.ts";
 import { metaGroup } from "./check/streams-seen.ts";
-import { isSuccessor, type VotersSeen } from "./check/voters.ts";
+import type { VotersSeen } from "./check/voters.ts";
 import { assumesNoPeers, dropsBytes, type LogPlan, type RepairPlan } from "./repair-plan.ts";
 
 /** A small log spends its time waiting for syncs, which concurrent flushes share. */

@@ -40,6 +40,7 @@ import { catalogueCheckpoint } from "./new-catalogue.ts";
 import { formerDisks, plannedFolder, Quarantine } from "./quarantine.ts";
 import { recordLoss } from "./record-loss.ts";
 import { renameSegments } from "./rename-segments.ts";
+import { planLines, renameLines } from "./repair-lines.ts";
 import { checkWithinPlan } from "./repair-losses.ts";
 import {
   assumesNoPeers,
@@ -49,11 +50,9 @@ import {
   isShortened,
   type LogPlan,
   losesUnflushed,
-  planLines,
   planRepair,
   type RepairPlan,
   type RepairRequest,
-  renameLines,
   repairedByOthers,
   withPolicy,
 } from "./repair-plan.ts";

@@ -5,8 +5,9 @@
 import { present } from "../base/assert.ts";
 import { concurrently } from "../base/concurrently.ts";
 import type { DataFolder, GroupLog } from "../log/state/types.ts";
+import { isOnlyVoter, isOwnLog, votersIn } from "../replica/own-log.ts";
 import { becomeSoleVoter, recoveryTermGap } from "../replica/sole-voter.ts";
-import { isOnlyVoter, isOwnLog, VotersSeen, votersIn } from "./check/voters.ts";
+import { VotersSeen } from "./check/voters.ts";
 import { visitFrom } from "./visit-log.ts";
 
 /** Number of logs that are changed concurrently, so that one journal sync covers many of them. */

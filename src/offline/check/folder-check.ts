@@ -11,6 +11,7 @@ import { readHeader } from "../../log/format/batch-reader.ts";
 import { readFileStart } from "../../log/segments/segment-files.ts";
 import { nothingFlushed } from "../../log/state/group-state.ts";
 import type { StoredBatch } from "../../model/batch.ts";
+import { votersIn } from "../../replica/own-log.ts";
 import type { Finding } from "./finding.ts";
 import { type CheckedId, checkId } from "./id-check.ts";
 import { type CheckedJournal, checkJournal, type KnownLog } from "./journal-check.ts";
@@ -23,7 +24,6 @@ import { checkAge } from "./older-journal.ts";
 import type { ReadFolder } from "./open-folder.ts";
 import { SegmentPlaces, segmentPath } from "./segment-places.ts";
 import { StreamsSeen } from "./streams-seen.ts";
-import { votersIn } from "./voters.ts";
 
 /** Number of logs that are checked concurrently: while one log waits for the disk, another is hashed. */
 const atOnce = 4;

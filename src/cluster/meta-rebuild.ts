@@ -18,8 +18,8 @@ import type { MemberList } from "../model/member.ts";
 import { isMajority } from "../raft/group.ts";
 import { diskOf, nodeOf, type ReplicaId } from "../raft/types.ts";
 import { nameOf } from "../replica/core-batch.ts";
+import { hasOtherVoters } from "../replica/own-log.ts";
 import { isCorruption } from "../replica/replica-errors.ts";
-import { hasOtherVoters } from "../replica/standalone.ts";
 import { corruptCatalogue, metaGroup, metaName } from "../stream/meta-log.ts";
 import { decodeVoters } from "../wire/checkpoint.ts";
 
@@ -49,7 +49,7 @@ export async function needsMetaRebuild(folder: DataFolder): Promise<boolean> {
   if (log === undefined) return false;
   await readStartupBatches(log);
   if (log.corruption === undefined) return false;
-  if (!hasOtherVoters(log, folder.diskId)) throw corruptCatalogue(log.corruption);
+  if (!hasOtherVoters(log, [folder.diskId])) throw corruptCatalogue(log.corruption);
   return true;
 }
 

@@ -9,7 +9,7 @@ import { resumeHint } from "../model/branch.ts";
 import { freeSpaceReserve } from "../model/disk-advice.ts";
 import type { Limits } from "../model/limits.ts";
 import type { Notice } from "../model/notice.ts";
-import { hasOtherVoters } from "../replica/standalone.ts";
+import { hasOtherVoters } from "../replica/own-log.ts";
 import type { ServerHealth } from "../routing/cluster-view.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup } from "../stream/meta-log.ts";
@@ -48,7 +48,7 @@ export function servingHealth(folder: DataFolder, degradedFor: string | undefine
  */
 export function whyNotStandalone(folder: DataFolder): string | undefined {
   const catalogue = folder.log(metaGroup);
-  if (!catalogue || !hasOtherVoters(catalogue, folder.diskId)) return undefined;
+  if (!catalogue || !hasOtherVoters(catalogue, [folder.diskId])) return undefined;
   return "the data folder belongs to a cluster of several nodes. Start the node with --peer-listen and --seeds, as before";
 }
 

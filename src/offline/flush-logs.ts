@@ -57,7 +57,7 @@ export async function flushLogs(
       vote: { term: Math.max(old?.vote.term ?? 0, flushed.end.term) },
       floor: old?.floor ?? noFloor,
       // Only the generation keeps `takeOver` from mistaking such a log for its stream's only voter.
-      generation: old && !plan.isAlone && isSuccessor(old) ? old.generation : 0,
+      generation: old && plan.kind !== "new cluster" && isSuccessor(old) ? old.generation : 0,
     };
     return [{ group, logNumber, state }];
   };

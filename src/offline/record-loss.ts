@@ -16,7 +16,7 @@ import type { GroupLog } from "../log/state/types.ts";
 import { BatchKind } from "../model/batch.ts";
 import { metaGroup } from "../model/stream-name.ts";
 import { isOwnLog, isSuccessor, votersIn } from "../replica/own-log.ts";
-import { becomeSoleVoter } from "../replica/sole-voter.ts";
+import { resumeLog } from "../replica/sole-voter.ts";
 
 /** Concurrent changes share a sync. */
 const logsAtOnce = 500;
@@ -39,7 +39,7 @@ export async function recordLoss(disk: Disk, path: string, folder: RepairableFol
 
 async function appendBranches(meta: GroupLog, ends: NewEnds): Promise<void> {
   // Another node may have fetched a batch of the last term that this disk never synced.
-  await becomeSoleVoter(meta, present(votersIn(meta.note)[0], "the catalogue has one voter"));
+  await resumeLog(meta, present(votersIn(meta.note)[0], "the catalogue has one voter"));
   meta.attach(stateless);
   const append = (change: MetaChange) =>
     meta.append({ kind: BatchKind.records, recordCount: 1, payload: encodeMetaChange(change), freesSpace: true });

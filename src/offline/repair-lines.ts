@@ -5,23 +5,15 @@
 import { counted } from "../base/units.ts";
 import { resumeHint } from "../model/branch.ts";
 import { consumersName } from "../model/stream-name.ts";
-import { votersIn } from "../replica/own-log.ts";
 import { archiveFeature, snapshotsFeature } from "../wire/features.ts";
 import { describeLoss } from "./check/finding.ts";
 import { metaGroup } from "./check/streams-seen.ts";
-import {
-  assumesNoPeers,
-  emptyPolicy,
-  isChanged,
-  isCorruptLog,
-  type LogPlan,
-  type RepairPlan,
-  shortenedOnlyCopies,
-} from "./repair-plan.ts";
+import { assumesNoPeers, emptyPolicy, isChanged, isCorruptLog, type LogPlan, type RepairPlan } from "./repair-plan.ts";
 import { describeStream } from "./report.ts";
 
 export function planLines(plan: RepairPlan): string[] {
-  const { checked, correctsId, isNewDisk, takesOver, isAlone, logs, catalogue, emptied, bare } = plan;
+  const { checked, correctsId, kind, takesOver, logs, catalogue, emptied, bare } = plan;
+  const isAlone = kind === "new cluster";
   const lines = renameLines(plan);
   if (isAlone) {
     lines.push(
@@ -38,7 +30,7 @@ export function planLines(plan: RepairPlan): string[] {
         "deletions of streams, trims, and any batches that are not in segments",
     );
   }
-  if (isNewDisk) lines.push("disk id: replaced, so that no node mistakes this folder for the old one");
+  if (kind !== "in place") lines.push("disk id: replaced, so that no node mistakes this folder for the old one");
   if (checked.journal?.isCorrupt && plan.hasPeers)
     lines.push(
       'votes: lost. A stream with two replicas has no majority afterwards, and needs "tailrace cluster recover"',
@@ -76,7 +68,8 @@ export function planLines(plan: RepairPlan): string[] {
     lines.push(`${describeStream(checked, group)}: ${offsets} ${outcome}`);
   }
   for (const log of logs.filter(isChanged)) lines.push(logLine(plan, log));
-  for (const group of [...emptied, ...bare].filter((id) => !isRefilled(plan, id)))
+  const refilledIds = new Set(logs.flatMap(({ log, outcome }) => (outcome === "refilled" ? log.known.group : [])));
+  for (const group of [...emptied, ...bare].filter((id) => !refilledIds.has(id)))
     lines.push(`${describeStream(checked, group)}: will be empty when the node starts`);
   for (const { id, fork } of catalogue?.streams ?? [])
     if (fork?.isDraft) lines.push(`${describeStream(checked, id)}: an incomplete fork, which the node deletes`);
@@ -84,9 +77,8 @@ export function planLines(plan: RepairPlan): string[] {
   return checked.names.features.has(archiveFeature) ? [...lines, ...archiveLines(plan)] : lines;
 }
 
-function pauseLines(plan: RepairPlan): string[] {
-  const { catalogue, hasPeers } = plan;
-  if ((catalogue?.streams ?? shortenedOnlyCopies(plan)).length === 0) return [];
+function pauseLines({ catalogue, hasPeers, logs }: RepairPlan): string[] {
+  if ((catalogue?.streams ?? logs.filter(({ outcome }) => outcome === "resumed")).length === 0) return [];
   const resumption =
     "only copies: the cluster resumes each once this node and all observers run. An observer's longer copy is used, and consumers move back";
   const which = catalogue ? "all streams" : "the streams that may lose records";
@@ -94,11 +86,11 @@ function pauseLines(plan: RepairPlan): string[] {
 }
 
 /** Describes what a repair means for archived records. Only a stream's log lists them. */
-function archiveLines({ checked, logs, catalogue, emptied, bare, isNewDisk, isAlone }: RepairPlan): string[] {
+function archiveLines({ checked, logs, catalogue, emptied, bare, kind }: RepairPlan): string[] {
   const lines: string[] = [];
   for (const plan of logs) {
     const { group, base, recordedBase } = plan.log.known;
-    if (group === metaGroup || !(isChanged(plan) || isNewDisk || recordedBase !== undefined)) continue;
+    if (group === metaGroup || !(isChanged(plan) || kind !== "in place" || recordedBase !== undefined)) continue;
     const seen = checked.names.streamFacts.get(group);
     const listedEnd = plan.end && seen?.offsets?.endOffset;
     const firstOffset = listedEnd ?? seen?.logStart ?? 0;
@@ -125,7 +117,7 @@ function archiveLines({ checked, logs, catalogue, emptied, bare, isNewDisk, isAl
     lines.push(
       'archive: its id is lost. To archive again, remove the object archive/owner, and run "tailrace archive adopt --force"',
     );
-  } else if (isAlone) {
+  } else if (kind === "new cluster") {
     lines.push(
       'archive: the new cluster only reads it. Once the old cluster is gone for good, run "tailrace archive adopt"',
     );
@@ -141,38 +133,29 @@ export function renameLines({ misplaced }: RepairPlan): string[] {
   ]);
 }
 
-/** Whether a log has other voters after the repair. They refill it: only a recovery can make its stream shorter. */
-function isRefilled({ checked, isAlone }: RepairPlan, group: number): boolean {
-  const note = checked.journal?.groups.get(group)?.state.note;
-  return !isAlone && note !== undefined && votersIn(note).length > 1;
-}
-
 const refilled =
   "this replica has no vote until it has copied the lost batches from the others, and consumers keep their positions. " +
   'If no majority of the replicas is intact, start the node and run "tailrace cluster recover"';
 
-function logLine(plan: RepairPlan, { log, end, lost, validLostBatches, isOrphan }: LogPlan): string {
+function logLine(plan: RepairPlan, { log, end, lost, validLostBatches, outcome }: LogPlan): string {
   const parts: string[] = [];
-  if (isOrphan) parts.push("the catalogue doesn't list this stream, so its whole log is moved to quarantine");
+  if (outcome === "quarantined")
+    parts.push("the catalogue doesn't list this stream, so its whole log is moved to quarantine");
   else if (end === undefined) parts.push("nothing is kept");
   else parts.push(`batches ${log.known.base.index} to ${end.index - 1} are kept (offsets below ${end.offset})`);
   if (lost === undefined) parts.push("nothing is lost");
   else parts.push(`lost: ${describeLoss(lost)}`);
   if (validLostBatches > 0)
     parts.push(`moved to quarantine: ${counted(validLostBatches, "intact batch", "intact batches")}`);
-  if (lost !== undefined && !isOrphan && isRefilled(plan, log.known.group)) parts.push(refilled);
+  if (lost !== undefined && outcome === "refilled") parts.push(refilled);
   else if (end !== undefined && lost !== undefined) {
     const { streamFacts, features, closedInLoss } = plan.checked.names;
     const seen = streamFacts.get(log.known.group);
     if (seen && features.has(snapshotsFeature)) parts.push(seen.keptSnapshotText);
-    if (!isOrphan && closedInLoss.has(log.known.group)) parts.push("its close is lost, so the stream is open again");
+    if (closedInLoss.has(log.known.group)) parts.push("its close is lost, so the stream is open again");
     parts.push(`offsets from ${end.offset} on will be reused for new records`);
   }
-  if (
-    lost !== undefined &&
-    plan.checked.names.of(log.known.group) === consumersName &&
-    !isRefilled(plan, log.known.group)
-  )
+  if (lost !== undefined && plan.checked.names.of(log.known.group) === consumersName && outcome !== "refilled")
     parts.push("cursors, groups and subscriptions revert or are lost: list them first if the node still serves them");
   return `${describeStream(plan.checked, log.known.group)}: ${parts.join("; ")}`;
 }

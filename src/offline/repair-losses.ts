@@ -6,15 +6,16 @@ import { DataFolderError } from "../model/disk-errors.ts";
 import { type Loss, type LossPlan, newPlanHint, whyBeyondPlan } from "../model/loss-plan.ts";
 import { metaGroup } from "../model/stream-name.ts";
 import { hexOf } from "../replica/core-batch.ts";
-import { isChanged, isShortened, type RepairPlan, votersOf } from "./repair-plan.ts";
+import { type RepairPlan, votersOf } from "./repair-plan.ts";
 
 export function lossPlanOf(plan: RepairPlan): LossPlan {
-  const { checked, logs, catalogue, emptied, isAlone } = plan;
+  const { checked, logs, catalogue, emptied } = plan;
+  const isAlone = plan.kind === "new cluster";
   const lossOf = (id: number, from = 0): Loss => ({ id, stream: checked.names.of(id) ?? "", from });
   const losses = [
     ...(catalogue ? [lossOf(metaGroup, catalogue.old?.end?.offset)] : []),
     ...logs
-      .filter((one) => isAlone || isShortened(plan, one) || (isChanged(one) && one.lost !== undefined))
+      .filter(({ outcome }) => isAlone || outcome !== "kept")
       .map(({ log, end }) => lossOf(log.known.group, end?.offset)),
     ...emptied.map((id) => lossOf(id)),
   ];
@@ -26,10 +27,10 @@ export function lossPlanOf(plan: RepairPlan): LossPlan {
 
 /** @throws {DataFolderError} The saved plan is for another folder, or lists fewer losses. */
 export function checkWithinPlan(plan: RepairPlan, saved: LossPlan): void {
-  const { checked, formerDisks, isAlone } = plan;
+  const { checked, formerDisks, kind } = plan;
   const { subject, losses } = lossPlanOf(plan);
   // An interrupted repair may have replaced the disk id. But a new cluster that has grown since must not be split again.
-  const former = isAlone && votersOf(checked).length > 1 ? [] : formerDisks.map(hexOf);
+  const former = kind === "new cluster" && votersOf(checked).length > 1 ? [] : formerDisks.map(hexOf);
   const isOther = saved.subject !== subject && !former.includes(saved.subject);
   const why = isOther ? "the plan is for another data folder" : whyBeyondPlan(saved.losses, losses);
   if (why !== undefined) throw new DataFolderError(`Cannot repair ${checked.path}: ${why}`, newPlanHint);

@@ -9,7 +9,7 @@ import { DataFolderError } from "../model/disk-errors.ts";
 import { lifetimeOf } from "../model/lifetime.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
 import { createdStateOf } from "../replica/checkpoints.ts";
-import { isOwnLog, isSuccessor, votersIn } from "../replica/own-log.ts";
+import { hasOtherVoters, isOwnLog, isSuccessor, votersIn } from "../replica/own-log.ts";
 import type { CatalogueFacts, StoredStream } from "../wire/catalogue.ts";
 import type { StoredReplica } from "../wire/checkpoint.ts";
 import type { Lost } from "./check/finding.ts";
@@ -19,9 +19,25 @@ import type { CheckedLog } from "./check/log-check.ts";
 import type { Misplaced } from "./check/misplaced.ts";
 import { metaGroup } from "./check/streams-seen.ts";
 
+/**
+ * - `in place`: the folder keeps its journal and its disk id.
+ * - `new disk`: the journal is rebuilt, and the folder gets a new disk id.
+ * - `new cluster`: the folder also leaves its cluster, and becomes the only voter of all its logs.
+ */
+export type RepairKind = "in place" | "new disk" | "new cluster";
+
+/**
+ * - `kept`: the log loses no batch.
+ * - `refilled`: it may lose batches, and copies them from its stream's voters.
+ * - `resumed`: it may lose batches that no other voter has, and its stream goes on without them.
+ * - `quarantined`: its stream is no longer in the catalogue.
+ */
+export type LogOutcome = "kept" | "refilled" | "resumed" | "quarantined";
+
 /** The plan for one log. */
 export interface LogPlan {
   readonly log: CheckedLog;
+  readonly outcome: LogOutcome;
   /** End of the log after the repair; `undefined` if all of it is quarantined. */
   readonly end: LogPosition | undefined;
   /** End of the kept batches that are in segments; `undefined` if there are none. */
@@ -30,8 +46,6 @@ export interface LogPlan {
   readonly lost: Lost | undefined;
   /** How many of the lost batches are valid. They are quarantined. */
   readonly validLostBatches: number;
-  /** The stream is no longer in the catalogue. */
-  readonly isOrphan: boolean;
 }
 
 /** A rebuilt catalogue. */
@@ -55,15 +69,10 @@ export interface NewCatalogue {
   readonly facts: Omit<CatalogueFacts, "clusterId">;
 }
 
-/** The plan of a repair. */
-export interface RepairPlan {
+/** The part of a plan that concerns the whole folder. */
+interface FolderPlan {
   readonly checked: CheckedFolder;
-  /** These files are renamed first. Then the folder is checked again. */
-  readonly misplaced: readonly Misplaced[];
-  /** The repair corrects one corrupt byte in the `id` file. */
-  readonly correctsId: boolean;
-  /** The journal is rebuilt, and the folder gets a new disk id. */
-  readonly isNewDisk: boolean;
+  readonly kind: RepairKind;
   /**
    * The folder's previous disk ids. If a log's only voter is on one of these disks, the current disk replaces it as
    * voter. Empty with `--new-disk-id`: the folder is then a copy, and the previous ids belong to the original.
@@ -74,10 +83,15 @@ export interface RepairPlan {
    * changed the disk id.
    */
   readonly takesOver: boolean;
-  /** The folder leaves its cluster, and becomes the only voter of all its logs in a new cluster. */
-  readonly isAlone: boolean;
   /** The catalogue has other voters after the repair. */
   readonly hasPeers: boolean;
+}
+
+export interface RepairPlan extends FolderPlan {
+  /** These files are renamed first. Then the folder is checked again. */
+  readonly misplaced: readonly Misplaced[];
+  /** The repair corrects one corrupt byte in the `id` file. */
+  readonly correctsId: boolean;
   /** The plans of all logs, changed or not. */
   readonly logs: readonly LogPlan[];
   /** Set if the catalogue is rebuilt. In that case, `logs` doesn't include the catalogue. */
@@ -102,75 +116,81 @@ export interface RepairRequest {
  * @throws {DataFolderError} Only other nodes can repair the catalogue.
  */
 export function planRepair(checked: CheckedFolder, request: RepairRequest, former: readonly Uint8Array[]): RepairPlan {
-  const { id, journal, names } = checked;
+  const folder = planFolder(checked, request, former);
+  const { id, journal, names, misplaced } = checked;
+  const { deleted, catalogue: listed } = names;
+  const meta = checked.logs.find(({ known }) => known.group === metaGroup);
+  const isCatalogueCorrupt = journal?.isCorrupt === true || (meta !== undefined && isCorruptLog(meta));
+  // A stream's id is the index of the catalogue batch that created it. If that batch is intact but the catalogue
+  // doesn't list the stream, the stream was deleted, even if the journal lost its own record of the deletion.
+  const isDeleted = (group: number) => deleted.has(group) || (!listed.has(group) && group < (meta?.end?.index ?? 0));
+  const living = checked.logs.filter(({ known }) => !isDeleted(known.group));
+  const newestOf = new Map(living.map(({ known: { group } }) => [names.of(group), group]));
+  // If the catalogue is corrupt, two kinds of log are orphans: a nameless log, which a rebuilt catalogue can't list,
+  // and the older of two logs with the same name, because its stream was deleted.
+  const isNamed = (group: number) => names.of(group) !== undefined && newestOf.get(names.of(group)) === group;
+  const isOrphan = (group: number) => isCatalogueCorrupt && group !== metaGroup && !isNamed(group);
+  const all = checked.logs.map((log) => planLog(folder, log, isOrphan(log.known.group)));
+  const kept = new Set(all.filter(({ end }) => end !== undefined).map(({ log }) => log.known.group));
+  const emptied = emptiedStreams(folder, kept, newestOf);
+
+  const metaPlan = all.find(({ log }) => log === meta);
+  const losesChanges = isCatalogueCorrupt && (metaPlan?.end === undefined || metaPlan.lost !== undefined);
+  if (folder.hasPeers) {
+    // A lost log can be replaced by a new replica only if the catalogue has caught up with its stream's creation.
+    const isUnknown = ({ known: { group }, end }: CheckedLog) => end === undefined && !listed.has(group);
+    const needsPeers =
+      folder.kind === "in place" ? losesChanges || living.some(isUnknown) : losesChanges && metaPlan?.end === undefined;
+    if (needsPeers) throw repairedByOthers(checked);
+  }
+  const plan = { ...folder, misplaced, correctsId: id.finding !== undefined, emptied };
+  const hasUnlisted = isCatalogueCorrupt && [...kept].some((group) => group !== metaGroup && !listed.has(group));
+  // Only a lost journal or `--alone` gives a folder without peers a new disk. Lost frames may have had the last changes
+  // of the catalogue, such as the revocation of a token.
+  if (folder.hasPeers || (folder.kind === "in place" && !losesChanges && !hasUnlisted))
+    return { ...plan, logs: all, catalogue: undefined, bare: [] };
+  const [logs, catalogue] = [all.filter((one) => one !== metaPlan), newCatalogue(checked, meta, kept, emptied)];
+  if (folder.kind !== "new cluster") return { ...plan, logs, catalogue, bare: [] };
+  const bare = living.filter((log) => isBare(log, journal)).map(({ known }) => known.group);
+  return { ...plan, logs, catalogue: forNewCluster(catalogue), bare };
+}
+
+function planFolder(checked: CheckedFolder, request: RepairRequest, former: readonly Uint8Array[]): FolderPlan {
+  const { id, journal } = checked;
   const isJournalLost = journal?.isCorrupt === true;
   const own = [...(id.id ? [id.id.diskId] : []), ...former];
   const metaState = journal?.groups.get(metaGroup)?.state;
   const isShared =
     (metaState !== undefined && isSuccessor(metaState)) ||
     votersOf(checked).some(({ diskId }) => !own.some((disk) => sameBytes(disk, diskId)));
+  const formerDisks = request.newDiskId ? [] : isJournalLost ? own : former;
+  const takesOver = !isJournalLost && journal !== undefined && hasVoterOf(journal, formerDisks);
+  const plan = { checked, formerDisks, takesOver };
   // `newDiskId` is for a copy of a node's folder, and the original node may still be running. If the original is the
   // only voter, the copy must start a new cluster. Otherwise the copy stays in the cluster, but doesn't inherit the
   // original's role as a voter.
-  const alone = request.alone === true || (request.newDiskId === true && !isShared);
-  const formerDisks = request.newDiskId ? [] : isJournalLost ? own : former;
-  const takesOver = !isJournalLost && journal !== undefined && hasVoterOf(journal, formerDisks);
-  const isNewDisk = isJournalLost || alone || request.newDiskId === true;
-  const meta = checked.logs.find(({ known }) => known.group === metaGroup);
-  const isCatalogueCorrupt = isJournalLost || (meta !== undefined && isCorruptLog(meta));
-  const { deleted, catalogue: listed } = names;
-  // A stream's id is the index of the catalogue batch that created it. If that batch is intact but the catalogue
-  // doesn't list the stream, the stream was deleted, even if the journal lost its own record of the deletion.
-  const isDeleted = (group: number) => deleted.has(group) || (!listed.has(group) && group < (meta?.end?.index ?? 0));
-  const living = checked.logs.filter(({ known }) => !isDeleted(known.group));
-  const newestOf = new Map(living.map(({ known: { group } }) => [names.of(group), group]));
-  const all = checked.logs.map((log) => {
-    const { group } = log.known;
-    const name = names.of(group);
-    // If the catalogue is corrupt, two kinds of log are orphans: a nameless log, which a rebuilt catalogue can't list,
-    // and the older of two logs with the same name, because its stream was deleted.
-    const isNamed = name !== undefined && newestOf.get(name) === group;
-    const isOrphan = isCatalogueCorrupt && group !== metaGroup && !isNamed;
-    return planLog(log, isOrphan);
-  });
-  const kept = new Set(all.filter(({ end }) => end !== undefined).map(({ log }) => log.known.group));
-  const there = new Set(checked.logs.map(({ known }) => known.group));
-  // A listed stream with no log here is recreated empty only if the folder gets a new journal and is the only voter.
-  // If the journal is intact and doesn't mention the stream, the stream was deleted, or never created on this node.
-  const emptied = [...listed.keys()].filter((group) => {
+  if (request.alone || (request.newDiskId && !isShared)) return { ...plan, kind: "new cluster", hasPeers: false };
+  return { ...plan, kind: isJournalLost || request.newDiskId ? "new disk" : "in place", hasPeers: isShared };
+}
+
+/**
+ * A listed stream with no log here is recreated empty only if the folder gets a new journal and is the only voter.
+ * If the journal is intact and doesn't mention the stream, the stream was deleted, or never created on this node.
+ * @param newestOf The id of the newest log with each name.
+ */
+function emptiedStreams(
+  { checked, kind, hasPeers }: FolderPlan,
+  kept: ReadonlySet<number>,
+  newestOf: ReadonlyMap<string | undefined, number>,
+): number[] {
+  const { names, logs } = checked;
+  const there = new Set(logs.map(({ known }) => known.group));
+  return [...names.catalogue.keys()].filter((group) => {
     // If a newer stream has its name, this stream was deleted.
     const newest = newestOf.get(names.of(group)) ?? group;
-    if (newest > group && kept.has(newest)) return false;
-    return !kept.has(group) && !deleted.has(group) && ((isNewDisk && (alone || !isShared)) || there.has(group));
+    if ((newest > group && kept.has(newest)) || kept.has(group) || names.deleted.has(group)) return false;
+    return there.has(group) || (kind !== "in place" && !hasPeers);
   });
-  const metaPlan = all.find(({ log }) => log === meta);
-  const losesBatches = isCatalogueCorrupt && (metaPlan?.end === undefined || metaPlan.lost !== undefined);
-  const hasOthers = isCatalogueCorrupt && [...kept].some((group) => group !== metaGroup && !listed.has(group));
-  if (isShared && !alone && losesBatches && (!isNewDisk || metaPlan?.end === undefined))
-    throw repairedByOthers(checked);
-  // A lost log can be replaced by a new replica only if the catalogue has caught up with its stream's creation.
-  const isUnknown = ({ known: { group }, end }: CheckedLog) => end === undefined && !listed.has(group);
-  if (isShared && !isNewDisk && living.some(isUnknown)) throw repairedByOthers(checked);
-  // Lost frames may have had the last changes of the catalogue, such as the revocation of a token.
-  const isRebuilt = alone || (!isShared && (losesBatches || hasOthers || isJournalLost));
-  const made = isRebuilt ? newCatalogue(checked, meta, kept, emptied) : undefined;
-  const catalogue = made && alone ? forNewCluster(made) : made;
-  const logs = catalogue ? all.filter((plan) => plan !== metaPlan) : all;
-  const bare = alone ? living.filter((log) => isBare(log, journal)).map(({ known }) => known.group) : [];
-  return {
-    checked,
-    misplaced: checked.misplaced,
-    correctsId: id.finding !== undefined,
-    isNewDisk,
-    formerDisks,
-    takesOver,
-    isAlone: alone,
-    hasPeers: isShared && !alone,
-    logs,
-    catalogue,
-    emptied,
-    bare,
-  };
 }
 
 /** Whether a log is a rebuilt replica with only batch 0: the stream had moved away, or was about to be copied here. */
@@ -243,23 +263,30 @@ export function withPolicy(plan: RepairPlan): RepairPlan {
 }
 
 /** Whether the folder becomes the catalogue's only voter, although lost frames may have named others. */
-export function assumesNoPeers({ checked, catalogue, isAlone }: RepairPlan): boolean {
-  return checked.journal?.isCorrupt === true && catalogue !== undefined && !isAlone;
+export function assumesNoPeers({ kind, hasPeers }: RepairPlan): boolean {
+  return kind === "new disk" && !hasPeers;
 }
 
 /** Whether there is anything to do. */
-export function isNeeded({ misplaced, correctsId, isNewDisk, takesOver, logs, catalogue }: RepairPlan): boolean {
+export function isNeeded({ misplaced, correctsId, kind, takesOver, logs, catalogue }: RepairPlan): boolean {
   return (
-    misplaced.length > 0 || correctsId || isNewDisk || takesOver || catalogue !== undefined || logs.some(isChanged)
+    misplaced.length > 0 ||
+    correctsId ||
+    kind !== "in place" ||
+    takesOver ||
+    catalogue !== undefined ||
+    logs.some(isChanged)
   );
 }
 
 /** Whether the repair keeps all data and the folder's identity. */
-export function losesNothing({ isNewDisk, takesOver, logs, catalogue, emptied, bare }: RepairPlan): boolean {
+export function losesNothing({ kind, takesOver, logs, catalogue, emptied, bare }: RepairPlan): boolean {
   const isKept = logs.every(
-    ({ lost, validLostBatches, isOrphan }) => lost === undefined && validLostBatches === 0 && !isOrphan,
+    ({ lost, validLostBatches, outcome }) => lost === undefined && validLostBatches === 0 && outcome !== "quarantined",
   );
-  return isKept && !isNewDisk && !takesOver && catalogue === undefined && emptied.length === 0 && bare.length === 0;
+  return (
+    isKept && kind === "in place" && !takesOver && catalogue === undefined && emptied.length === 0 && bare.length === 0
+  );
 }
 
 /** Whether a log's loss begins above the position up to which the journal knows its segments to be synced. */
@@ -268,33 +295,16 @@ export function losesUnflushed({ log, lost }: LogPlan): boolean {
 }
 
 /** Whether the repair changes a log. */
-export function isChanged({ log, isOrphan }: LogPlan): boolean {
-  return isOrphan || isCorruptLog(log);
+export function isChanged({ log, outcome }: LogPlan): boolean {
+  return outcome === "quarantined" || isCorruptLog(log);
 }
 
 /**
  * Whether the repair removes bytes from a log's files. A new journal has no record of unfinished truncations, so the
  * repair must finish them first. Otherwise recovery would find the truncated batches, and keep them.
  */
-export function dropsBytes({ isNewDisk }: RepairPlan, plan: LogPlan): boolean {
-  return isChanged(plan) || (isNewDisk && plan.log.known.hasOpenTruncation);
-}
-
-/** Whether a log may have had more batches than the repair keeps. A lost frame doesn't say which logs it extended. */
-export function isShortened({ checked, takesOver, hasPeers }: RepairPlan, plan: LogPlan): boolean {
-  if (plan.log.known.group === metaGroup) return false;
-  if (checked.journal?.isCorrupt || (takesOver && hasPeers)) return true;
-  return isChanged(plan) && (plan.lost !== undefined || plan.end === undefined);
-}
-
-/** The logs that may lose records, and that no other voter can refill. */
-export function shortenedOnlyCopies(plan: RepairPlan): LogPlan[] {
-  const { checked, logs, formerDisks } = plan;
-  const disks = [...(checked.id.id ? [checked.id.id.diskId] : []), ...formerDisks];
-  return logs.filter((one) => {
-    const state = checked.journal?.groups.get(one.log.known.group)?.state;
-    return isShortened(plan, one) && (state === undefined || isOwnLog(state, disks));
-  });
+export function dropsBytes({ kind }: RepairPlan, plan: LogPlan): boolean {
+  return isChanged(plan) || (kind !== "in place" && plan.log.known.hasOpenTruncation);
 }
 
 /** The voters of the catalogue's log. */
@@ -319,21 +329,34 @@ export function repairedByOthers({ path, journal }: CheckedFolder): DataFolderEr
   );
 }
 
-function planLog(log: CheckedLog, isOrphan: boolean): LogPlan {
+function planLog(folder: FolderPlan, log: CheckedLog, isOrphan: boolean): LogPlan {
   const { known, knownEnd, batches } = log;
   const end = isOrphan ? undefined : log.end;
   const from = end ?? known.base;
   const losesBatches = knownEnd.index > from.index;
+  const isCut = isCorruptLog(log) && (losesBatches || end === undefined);
   return {
     log,
+    outcome: isOrphan ? "quarantined" : outcomeOf(folder, known.group, isCut),
     end,
     inSegments: isOrphan ? undefined : log.inSegments,
     lost: losesBatches
       ? { firstIndex: from.index, endIndex: knownEnd.index, firstOffset: from.offset, endOffset: knownEnd.offset }
       : undefined,
     validLostBatches: batches - (from.index - known.base.index),
-    isOrphan,
   };
+}
+
+/** @param isCut Whether the log is known to lose batches. */
+function outcomeOf(folder: FolderPlan, group: number, isCut: boolean): LogOutcome {
+  const { checked, kind, formerDisks, takesOver, hasPeers } = folder;
+  // A catalogue without peers is rebuilt instead.
+  if (group === metaGroup) return isCut ? "refilled" : "kept";
+  // A lost frame doesn't say which logs it extended.
+  if (!isCut && !checked.journal?.isCorrupt && !(takesOver && hasPeers)) return "kept";
+  const state = checked.journal?.groups.get(group)?.state;
+  const disks = [...(checked.id.id ? [checked.id.id.diskId] : []), ...formerDisks];
+  return kind !== "new cluster" && state !== undefined && hasOtherVoters(state, disks) ? "refilled" : "resumed";
 }
 
 export function isCorruptLog({ findings }: CheckedLog): boolean {

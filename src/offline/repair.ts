@@ -31,7 +31,7 @@ import { newClusterId } from "../model/cluster-id.ts";
 import { DataFolderError } from "../model/disk-errors.ts";
 import type { LossPlan } from "../model/loss-plan.ts";
 import { groupOf } from "../replica/cluster-replicas.ts";
-import { becomeSoleVoter } from "../replica/sole-voter.ts";
+import { resumeLog } from "../replica/sole-voter.ts";
 import { type CheckedFolder, checkFolder } from "./check/folder-check.ts";
 import { metaGroup } from "./check/streams-seen.ts";
 import { VotersSeen } from "./check/voters.ts";
@@ -47,7 +47,6 @@ import {
   dropsBytes,
   isChanged,
   isNeeded,
-  isShortened,
   type LogPlan,
   losesUnflushed,
   planRepair,
@@ -98,12 +97,12 @@ export async function repairOn(host: OfflineHost, folder: string, options: Repai
     const { plan, quarantine } = step;
     quarantines.push(quarantine.name);
     // The consent to an earlier repair was for the node that this folder no longer is.
-    if (plan.isAlone || options.newDiskId) await keepRepaired(disk, folder, []);
-    if (plan.isNewDisk) await exchange(disk, folder, () => quarantine.move("journal"));
+    if (plan.kind === "new cluster" || options.newDiskId) await keepRepaired(disk, folder, []);
+    if (plan.kind !== "in place") await exchange(disk, folder, () => quarantine.move("journal"));
     else if (plan.correctsId) await replaceId(disk, folder, plan.checked.id.bytes);
     const named = await applyThroughLog(host, folder, plan, print);
     if (named > 0) await print([`this node is now the only voter of ${counted(named, "stream")}`]);
-    if (plan.isAlone) await disk.remove(`${folder}/${peersMarkerName}`);
+    if (plan.kind === "new cluster") await disk.remove(`${folder}/${peersMarkerName}`);
     await confirm(disk, folder);
   } else if (!isRenamed) {
     await print(["no corruption found: there is nothing to repair"]);
@@ -145,7 +144,7 @@ async function nextStep(host: OfflineHost, folder: string, options: RepairOption
         return { kind: "renamed", quarantines: await renameSegments(disk, folder, systemHash, plan.misplaced) };
       }
       await print(planLines(plan));
-      const id = plan.isNewDisk ? newId(host, checked, options) : undefined;
+      const id = plan.kind !== "in place" ? newId(host, checked, options) : undefined;
       const quarantine = await prepare(host, folder, plan, voters, id);
       if (id && options.newDiskId) await print([`node id: ${id.nodeId}`]);
       return { kind: "prepared", plan, quarantine };
@@ -169,7 +168,7 @@ async function prepare(
   ]);
   await quarantine.copyFrom("id", 0);
   for (const log of logs.filter((one) => dropsBytes(plan, one))) {
-    await quarantine.takeDropped(log, !plan.isNewDisk);
+    await quarantine.takeDropped(log, plan.kind === "in place");
     for (const { file, position } of log.log.excess) await shortenFile(disk, `${folder}/${file}`, position);
   }
   if (plan.catalogue?.old) await quarantine.copyLog(plan.catalogue.old);
@@ -217,7 +216,7 @@ async function applyThroughLog(host: OfflineHost, folder: string, plan: RepairPl
   const open = () => openToRepair({ ...host, path: folder, hash: systemHash });
   let opened = await open();
   const truncate = async (logs: readonly LogPlan[]) => {
-    if (plan.isNewDisk) return;
+    if (plan.kind !== "in place") return;
     await truncateLogs(opened, plan, logs);
     // Recovery doesn't list a segment that is corrupt above the flushed position, so its kept part can't be read yet.
     if (!logs.some(losesUnflushed)) return;
@@ -227,7 +226,7 @@ async function applyThroughLog(host: OfflineHost, folder: string, plan: RepairPl
   try {
     const consumersId = consumersIdOf(plan);
     // Only a corrupt catalogue makes a log an orphan, so orphans go before the catalogue is rebuilt.
-    const isFirst = ({ log, isOrphan }: LogPlan) => isOrphan || log.known.group === metaGroup;
+    const isFirst = ({ log, outcome }: LogPlan) => outcome === "quarantined" || log.known.group === metaGroup;
     const streams = plan.logs.filter((one) => !isFirst(one));
     await truncate(plan.logs.filter(isFirst));
     await recordBranches(host, opened, plan);
@@ -235,8 +234,8 @@ async function applyThroughLog(host: OfflineHost, folder: string, plan: RepairPl
     await truncate(streams.filter(({ log }) => log.known.group === consumersId));
     for (const line of await rewindConsumers(opened, plan)) await print([line]);
     await truncate(streams.filter(({ log }) => log.known.group !== consumersId));
-    if (!plan.isNewDisk) for (const { log } of own) await keepVote(opened, plan, log.known.group);
-    return await takeOver(opened, plan.formerDisks, plan.isAlone);
+    if (plan.kind === "in place") for (const { log } of own) await keepVote(opened, plan, log.known.group);
+    return await takeOver(opened, plan.formerDisks, plan.kind === "new cluster");
   } finally {
     await opened.close();
   }
@@ -245,12 +244,14 @@ async function applyThroughLog(host: OfflineHost, folder: string, plan: RepairPl
 /** A rebuilt catalogue has the branches in its checkpoint. A new journal begins with that checkpoint. */
 async function recordBranches(host: OfflineHost, folder: RepairableFolder, plan: RepairPlan): Promise<void> {
   if (plan.catalogue) {
-    const checkpoint = !plan.isNewDisk && checkpointOf(host, plan, folder.diskId, folder.log(metaGroup)?.generation);
+    const checkpoint =
+      plan.kind === "in place" && checkpointOf(host, plan, folder.diskId, folder.log(metaGroup)?.generation);
     if (checkpoint) await folder.log(metaGroup)?.install(checkpoint);
     return;
   }
+  // After a lost journal, only the opened folder knows the voters of some logs.
   const ends = plan.logs
-    .filter((one) => isShortened(plan, one) && isOwn(folder, plan, one.log.known.group))
+    .filter(({ outcome, log }) => outcome === "resumed" && isOwn(folder, plan, log.known.group))
     .map(({ log: { known }, end }) => [known.group, keptEndOf(plan, known.group, end?.offset)] as const);
   await recordLoss(host.disk, plan.checked.path, folder, new Map(ends));
 }
@@ -264,8 +265,8 @@ async function keepVote(folder: RepairableFolder, plan: RepairPlan, group: numbe
   // The node would create the log with the voters of the stream's creation, and in its first term. An observer's longer
   // copy of that term would then stop the leader.
   const { log, made } = folder.create(groupOf(stream));
-  const lostTerm = plan.checked.journal?.groups.get(group)?.state.vote.term;
-  await Promise.all([made, becomeSoleVoter(log, { diskId: folder.diskId, generation: 0 }, lostTerm)]);
+  const knownTerm = plan.checked.journal?.groups.get(group)?.state.vote.term ?? 0;
+  await Promise.all([made, resumeLog(log, { diskId: folder.diskId, generation: 0 }, { knownTerm })]);
 }
 
 /** Truncates or removes each changed log according to its plan. The dropped data must be in quarantine already. */

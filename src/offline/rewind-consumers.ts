@@ -41,9 +41,9 @@ function streamIdsOf({ checked, logs }: RepairPlan): number[] {
 }
 
 /** Whether no other node has a say in a stream after the repair. The catalogue decides for a stream without a log. */
-export function isOwn(folder: DataFolder, { isAlone, formerDisks }: RepairPlan, id: number): boolean {
+export function isOwn(folder: DataFolder, { kind, formerDisks }: RepairPlan, id: number): boolean {
   const log = folder.log(id) ?? folder.log(metaGroup);
-  return isAlone || (log !== undefined && isOwnLog(log, [folder.diskId, ...formerDisks]));
+  return kind === "new cluster" || (log !== undefined && isOwnLog(log, [folder.diskId, ...formerDisks]));
 }
 
 export function keptEndOf(plan: RepairPlan, id: number, kept: number | undefined): number {

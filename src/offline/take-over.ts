@@ -6,7 +6,7 @@ import { present } from "../base/assert.ts";
 import { concurrently } from "../base/concurrently.ts";
 import type { DataFolder, GroupLog } from "../log/state/types.ts";
 import { isOnlyVoter, isOwnLog, votersIn } from "../replica/own-log.ts";
-import { becomeSoleVoter, recoveryTermGap } from "../replica/sole-voter.ts";
+import { resumeLog } from "../replica/sole-voter.ts";
 import { VotersSeen } from "./check/voters.ts";
 import { visitFrom } from "./visit-log.ts";
 
@@ -24,9 +24,9 @@ export async function takeOver(folder: DataFolder, former: readonly Uint8Array[]
   const logs = [...folder.groups()]
     .flatMap((group) => folder.log(group) ?? [])
     .filter((log) => (alone ? !isOnlyVoter(log.note, [self.diskId]) : isOwnLog(log, former)));
-  // Each former disk has lost a journal, whose last terms an observer may still have. Its fetch would stop the leader.
-  const skipped = alone ? 0 : former.length * recoveryTermGap;
-  await concurrently(logs, atOnce, (log) => becomeSoleVoter(log, self, log.vote.term + skipped));
+  // Each former disk has lost a journal. No replica of the old cluster reaches a new one.
+  const losses = alone ? 0 : former.length;
+  await concurrently(logs, atOnce, (log) => resumeLog(log, self, { losses }));
   return logs.length;
 }
 
@@ -38,5 +38,5 @@ export async function repeatSoleVoter(log: GroupLog): Promise<void> {
   await visitFrom(log, log.segmentSizes().at(-1)?.firstIndex ?? log.base.index, seen);
   const kept = { note: seen.noteOf(log.group), generation: voter.generation };
   // rule kept-voter-has-same-generation: a stream that moved away and back names this disk with an earlier one
-  if (!isOwnLog(kept, [voter.diskId])) await becomeSoleVoter(log, voter);
+  if (!isOwnLog(kept, [voter.diskId])) await resumeLog(log, voter);
 }

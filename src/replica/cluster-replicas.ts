@@ -21,7 +21,7 @@ import { Replica, type ReplicaOptions, type SharedLimits } from "./replica.ts";
 import { isCorruption } from "./replica-errors.ts";
 import type { ReplicaGroup } from "./replica-group.ts";
 import type { NewLog, NewStream, OpenedStream, Replicas } from "./replicas.ts";
-import { becomeSoleVoter, recoveryTermGap } from "./sole-voter.ts";
+import { resumeLog } from "./sole-voter.ts";
 import type { FailedRepair, GroupMachine, GroupState } from "./types.ts";
 
 export interface ClusterReplicasOptions {
@@ -140,8 +140,8 @@ export class ClusterReplicas implements Replicas {
   #openFailed(group: ReplicaGroup, error: unknown, needsRebuild = false): void {
     // At a start, the entry may be an early one, from before the stream got its other replicas. So also close a log
     // that names other voters: `prepare` then decides by the current entry.
-    const hasOtherVoters = group.group !== metaGroup && decodeVoters(group.log.note).length > 1;
-    if (isCorruption(error) && group.isOpen && (hasOtherVoters || needsRebuild)) this.#awaitRebuild(group.group);
+    const hasSeveralVoters = group.group !== metaGroup && decodeVoters(group.log.note).length > 1;
+    if (isCorruption(error) && group.isOpen && (hasSeveralVoters || needsRebuild)) this.#awaitRebuild(group.group);
     else this.#options.driver.reportIfBug(error);
   }
 
@@ -242,11 +242,10 @@ export class ClusterReplicas implements Replicas {
     const log = present(folder.log(id), `group ${id} is here`);
     const knownTerm = driver.core.group(id)?.term ?? log.vote.term;
     // A copy that starts empty knows no term, so the number of the recovery counts too.
-    // rule recovery-skips-terms: an observer may have lost batches of the next term, and its fetch would stop the leader
-    const term = knownTerm + (soleVoter?.number ?? 1) * recoveryTermGap;
+    const losses = soleVoter?.number ?? 1;
     const why = "this replica is becoming the only voter of the stream";
     this.#forced.add(id);
-    await this.#whileClosed(id, why, () => becomeSoleVoter(log, replicaOf(this.#self(log)), term));
+    await this.#whileClosed(id, why, () => resumeLog(log, replicaOf(this.#self(log)), { knownTerm, losses }));
   }
 
   /** Closes a group, and keeps it from being reopened while `work` runs on its log. */

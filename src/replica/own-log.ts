@@ -33,6 +33,11 @@ export function isOwnLog(log: NotedLog, disks: readonly Uint8Array[]): boolean {
   return isOnlyVoter(log.note, disks) && !isSuccessor(log);
 }
 
+/** Whether other replicas may be ahead of a log. An empty note names none. */
+export function hasOtherVoters(log: NotedLog, disks: readonly Uint8Array[]): boolean {
+  return log.note.length > 0 && !isOwnLog(log, disks);
+}
+
 /** A rebuilt log begins with its stream's first voters, so its only voter may be its own predecessor. */
 export function isSuccessor({ note, generation }: NotedLog): boolean {
   const [voter, ...more] = votersIn(note);

@@ -14,12 +14,15 @@ export const recoveryTermGap = 1_000_000;
 
 /**
  * Begins a term above every term that this replica knows, and makes the replica the only voter. Both control batches
- * are written in one journal frame.
+ * are written in one journal frame. Recoveries, repairs and restores all end with this step.
+ * @param options.losses How often the stream has lost replicas or a journal, with terms that this log may not know.
  */
-export async function becomeSoleVoter(log: GroupLog, self: StoredReplica, knownTerm = 0): Promise<void> {
+export async function resumeLog(log: GroupLog, self: StoredReplica, { knownTerm = 0, losses = 0 } = {}): Promise<void> {
   // The group is closed, so its state machine can be replaced.
   log.attach({ ...stateless, admit: admitControlOnly });
-  const term = Math.max(log.vote.term, log.durableEnd.term, knownTerm) + 1;
+  // rule recovery-skips-terms: an observer may have lost batches of the next term, and its fetch would stop the leader
+  const skipped = losses * recoveryTermGap;
+  const term = Math.max(log.vote.term, log.durableEnd.term, knownTerm) + skipped + 1;
   const batches = [ControlProposal.leaderChange(term, self), ControlProposal.voters(term, [self])];
   await Promise.all(batches.map((batch) => log.append(batch)));
 }

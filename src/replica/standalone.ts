@@ -6,7 +6,6 @@
  * @module
  */
 
-import { sameBytes } from "../base/bytes.ts";
 import type { AppendedBatch, DataFolder, GroupLog, LogPosition, Proposal, StateMachine } from "../log/state/types.ts";
 import { type BatchHeader, BatchKind } from "../model/batch.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
@@ -14,16 +13,11 @@ import { TailraceError } from "../model/errors.ts";
 import type { Limits } from "../model/limits.ts";
 import { metaGroup } from "../model/stream-name.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
-import {
-  createdStateBytes,
-  decodeVoters,
-  encodeCheckpoint,
-  encodeVoters,
-  type StoredReplica,
-} from "../wire/checkpoint.ts";
+import { createdStateBytes, encodeCheckpoint, encodeVoters, type StoredReplica } from "../wire/checkpoint.ts";
 import { createdStateOf, creationOf } from "./checkpoints.ts";
 import { ControlProposal } from "./control-proposal.ts";
 import { moveBase } from "./move-base.ts";
+import { hasOtherVoters, isOwnLog } from "./own-log.ts";
 import { Replica, type SharedLimits, sharedLimits } from "./replica.ts";
 import { NotLeaderError } from "./replica-errors.ts";
 import type { NewLog, NewStream, Replicas } from "./replicas.ts";
@@ -42,7 +36,7 @@ export class StandaloneReplicas implements Replicas {
   /** False in the folder of a cluster's node. */
   get isCatalogueCurrent(): boolean {
     const log = this.#folder.log(metaGroup);
-    return log === undefined || !hasOtherVoters(log, this.#folder.diskId);
+    return log === undefined || !hasOtherVoters(log, [this.#folder.diskId]);
   }
 
   groups(): Iterable<number> {
@@ -170,9 +164,10 @@ class SoleVoter implements Consensus, StateMachine {
 
   async findLeader(): Promise<void> {}
 
-  begin([self, ...others]: readonly StoredReplica[]): Promise<unknown> | undefined {
+  begin(voters: readonly StoredReplica[]): Promise<unknown> | undefined {
     if (this.#begunAt !== undefined) return undefined;
-    if (!self || others.length > 0 || !sameBytes(self.diskId, this.#diskId) || self.generation < this.log.generation)
+    const [self] = voters;
+    if (!self || !isOwnLog({ note: encodeVoters(voters), generation: this.log.generation }, [this.#diskId]))
       throw foreignLog(this.log.group, "append to");
     return this.log.append(ControlProposal.leaderChange(this.leadingTerm, self));
   }
@@ -183,7 +178,7 @@ class SoleVoter implements Consensus, StateMachine {
 
   /** Only voters acknowledge appends, so the local log is up to date if no other node is a voter. */
   async linearize(): Promise<number> {
-    if (hasOtherVoters(this.log, this.#diskId)) throw foreignLog(this.log.group, "serve a linearizable read from");
+    if (hasOtherVoters(this.log, [this.#diskId])) throw foreignLog(this.log.group, "serve a linearizable read from");
     return 0;
   }
 
@@ -241,14 +236,6 @@ class SoleVoter implements Consensus, StateMachine {
       termStarts: state.termStarts.filter(({ index }) => index >= this.log.base.index),
     });
   }
-}
-
-/** Whether other replicas may be ahead of this log. A rebuilt log that names its predecessor doesn't know them yet. */
-export function hasOtherVoters({ note, generation }: GroupLog, diskId: Uint8Array): boolean {
-  return (
-    note.length > 0 &&
-    decodeVoters(note).some((voter) => !sameBytes(voter.diskId, diskId) || voter.generation < generation)
-  );
 }
 
 function foreignLog(group: number, action: string): TailraceError {

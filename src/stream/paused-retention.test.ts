@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { openFolder, temporaryFolder } from "../../test/support/data-folder.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
-import { becomeSoleVoter, recoveryTermGap } from "../replica/sole-voter.ts";
+import { resumeLog } from "../replica/sole-voter.ts";
 
 test("the leader of a recovered stream learns of its pause before retention deletes anything", async () => {
   const folder = await openFolder(temporaryFolder());
@@ -10,11 +10,7 @@ test("the leader of a recovered stream learns of its pause before retention dele
   const { stream: created } = await before.create("s", { retentionAgeS: 1 });
   await created.append(payloadOf("kept"));
   before.stop();
-  await becomeSoleVoter(
-    folder.log(created.id) ?? assert.fail(),
-    { diskId: folder.diskId, generation: 0 },
-    recoveryTermGap,
-  );
+  await resumeLog(folder.log(created.id) ?? assert.fail(), { diskId: folder.diskId, generation: 0 }, { losses: 1 });
   const streams = await streamsOf(folder);
   // The branch arrives only when the node catches up.
   streams.caughtUp = async () =>

@@ -8,7 +8,7 @@ import { systemHash } from "../../src/host/hash.ts";
 import { nodeDisk } from "../../src/host/node-disk.ts";
 import { systemRandom } from "../../src/host/random.ts";
 import { openToRepair } from "../../src/log/data-folder.ts";
-import { becomeSoleVoter } from "../../src/replica/sole-voter.ts";
+import { resumeLog } from "../../src/replica/sole-voter.ts";
 import { fillStream } from "../cluster/support/stored-batches.ts";
 import { runOk } from "../support/backups.ts";
 import { startCluster } from "../support/cluster.ts";
@@ -28,7 +28,7 @@ test("an only copy keeps its vote if a repair cuts it back to before a move", { 
     random: systemRandom,
   });
   await folder.nextGeneration(id);
-  await becomeSoleVoter(folder.log(id) ?? assert.fail(), { diskId: folder.diskId, generation: 1 });
+  await resumeLog(folder.log(id) ?? assert.fail(), { diskId: folder.diskId, generation: 1 });
   await folder.close();
 
   fs.rmSync(path.join(node.data, segmentsOf(node.data, id)[1] ?? assert.fail()));

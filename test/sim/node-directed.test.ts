@@ -519,9 +519,11 @@ directed("the status doesn't report a stream that is between two leaders", { vot
     ["_meta", "b"],
   ] as const) {
     let isDone = false;
-    const transfer = app.client.services.cluster.transferLeadership({ which: { case: "stream", value: name }, to }).finally(() => {
-      isDone = true;
-    });
+    const transfer = app.client.services.cluster
+      .transferLeadership({ what: { case: "stream", value: name }, to })
+      .finally(() => {
+        isDone = true;
+      });
     for (; !isDone; await world.sleep(2))
       assert.deepEqual((await operator.commands.status())?.cluster.leaderlessStreams, []);
     await transfer;

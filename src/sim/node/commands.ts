@@ -20,7 +20,7 @@ import type { NodeHost } from "../../node/host.ts";
 import { changingFolder } from "../../offline/check/open-folder.ts";
 import { repairOn } from "../../offline/repair.ts";
 import { lossPlanOf } from "../../offline/repair-losses.ts";
-import { isNeeded, type RepairPlan, type RepairRequest, shortenedOnlyCopies } from "../../offline/repair-plan.ts";
+import { isNeeded, type RepairPlan, type RepairRequest } from "../../offline/repair-plan.ts";
 import {
   type RecoveredStream,
   type RecoverStreamsResponse,
@@ -218,7 +218,7 @@ export class Commands {
     const { ledger } = this.#scene;
     const { names } = plan.checked;
     if (plan.catalogue === undefined) {
-      for (const { log, end } of shortenedOnlyCopies(plan))
+      for (const { log, end } of plan.logs.filter(({ outcome }) => outcome === "resumed"))
         ledger.announce(names.of(log.known.group) ?? "", end?.offset ?? 0);
       return;
     }

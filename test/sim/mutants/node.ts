@@ -10,7 +10,7 @@ export const node: Mutants = {
     {
       broken: "a repair drops the vote of an only copy that had moved away and back",
       rule: "kept-voter-has-same-generation",
-      instead: "if (!isOnlyVoter(kept.note, [voter.diskId])) await becomeSoleVoter(log, voter);",
+      instead: "if (!isOnlyVoter(kept.note, [voter.diskId])) await resumeLog(log, voter);",
       runs,
     },
     {

@@ -44,7 +44,7 @@ export const routing: Mutants = {
     {
       broken: "a recovery begins a term that the lost replicas have used",
       rule: "recovery-skips-terms",
-      instead: "const term = knownTerm;",
+      instead: "const skipped = 0;",
       runs: { seeds: 30, says: /true end|no append succeeds|doesn't copy/ },
     },
     {

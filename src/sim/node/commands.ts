@@ -14,7 +14,7 @@ import { type NodeClient, toRequestError } from "../../client/index.ts";
 import { assemble, namesMax, type Overview, type StatusResponse } from "../../cluster/diagnosis/overview.ts";
 import { requestFor } from "../../cluster/diagnosis/recovery.ts";
 import { isExchangeOpen } from "../../log/recovery/new-journal.ts";
-import { DiskError, NoSpaceError } from "../../model/disk-errors.ts";
+import { DataFolderError, DiskError, NoSpaceError } from "../../model/disk-errors.ts";
 import type { LossPlan } from "../../model/loss-plan.ts";
 import type { NodeHost } from "../../node/host.ts";
 import { changingFolder } from "../../offline/check/open-folder.ts";
@@ -39,6 +39,8 @@ const commandMaxMs = 60_000;
 export class Commands {
   /** A repair has said so, and how to adopt the archive all the same. */
   isArchiveIdLost = false;
+  /** The last line of the latest repair. */
+  nextStep = "";
   readonly #scene: Scene;
   readonly #random: SimRandom;
   /** The node that has answered last. */
@@ -137,8 +139,9 @@ export class Commands {
     const { cluster, world } = this.#scene;
     const line = `$ repair${request.alone ? " --alone" : ""} on ${machine.name}`;
     const plan = await repairPlanOf(machine, request);
-    if (plan === undefined || !isNeeded(plan)) {
-      world.tell(`${line}: ${plan ? "nothing to repair" : "only the other nodes can repair it"}`);
+    if (plan instanceof DataFolderError) this.nextStep = plan.todo;
+    if (plan instanceof DataFolderError || !isNeeded(plan)) {
+      world.tell(`${line}: ${plan instanceof DataFolderError ? plan.message : "nothing to repair"}`);
       return false;
     }
     if (plan.catalogue && !request.alone && cluster.voters > 1 && cluster.running.some(({ server }) => server?.node)) {
@@ -146,6 +149,7 @@ export class Commands {
     }
     const print = async (lines: readonly string[]) => {
       for (const one of lines) world.trace?.(`    ${one}`);
+      this.nextStep = lines.at(-1) ?? "";
       this.isArchiveIdLost ||= lines.some((one) => one.includes(`remove the object ${ownerKey}`));
     };
     const consent = this.#random.chance(0.8) ? { saved: lossPlanOf(plan) } : { acceptLoss: true };
@@ -153,7 +157,7 @@ export class Commands {
       prepare: async () => {
         if (await isExchangeOpen(readOnlyDisk(machine.disk), dataFolder)) return;
         const current = await repairPlanOf(machine, request);
-        if (current) this.#announce(current, await copiesOn(machine));
+        if (!(current instanceof DataFolderError)) this.#announce(current, await copiesOn(machine));
       },
       run: (host) =>
         changingFolder(host, dataFolder, (locked) => repairOn(locked, dataFolder, { ...request, ...consent }, print)),

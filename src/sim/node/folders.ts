@@ -46,13 +46,14 @@ export async function copiesOn({ disk }: Machine): Promise<ReadonlyMap<string, C
   return copies;
 }
 
-/** The plan that `tailrace repair` shows. Undefined if the command rejects the folder. */
-export function repairPlanOf({ disk }: Machine, request: RepairRequest): Promise<RepairPlan | undefined> {
+/** The plan that `tailrace repair` shows. If the command rejects the folder, its error. */
+export function repairPlanOf({ disk }: Machine, request: RepairRequest): Promise<RepairPlan | DataFolderError> {
   const folder = { path: dataFolder, disk: readOnlyDisk(disk) };
   const options = { hash: systemHash, alone: request.alone };
   return checkFolder(folder, options, (checked) => planFor(checked, request, folder.disk)).catch(unlessBug);
 }
 
-function unlessBug(error: unknown): undefined {
+function unlessBug(error: unknown): DataFolderError {
   if (!(error instanceof DataFolderError)) throw error;
+  return error;
 }

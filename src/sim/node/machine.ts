@@ -20,6 +20,7 @@ export const dataFolder = "/data";
 export const apiPort = 8400;
 export const peerPort = 8401;
 
+const errorLevel = 50;
 const volumeBytes = 1 << 30;
 const pushKey = new TextEncoder().encode(`${"k".repeat(43)}=`);
 
@@ -47,6 +48,8 @@ export class Machine {
   isOn = false;
   /** Why the node has exited, if a restart can't help. */
   rejection: Error | undefined;
+  /** The latest error in the node's log that names a command. */
+  advice = "";
   /** The node's process, since when it runs, and the node once it serves. */
   server: (Running & { sinceMs: number; node?: TailraceNode; stopped?: Promise<void> }) | undefined;
   readonly #site: Site;
@@ -174,6 +177,7 @@ export class Machine {
     if (!process.isAlive) return;
     const { world } = this.#site;
     world.tell(`${this.name} exits: ${error.message}${error instanceof HintedError ? `. ${error.todo}` : ""}`);
+    if (error instanceof HintedError) this.advice = error.todo;
     if (error instanceof DataFolderError) this.rejection = error;
     else if (!(error instanceof DiskError || error instanceof NoSpaceError || error instanceof HintedError)) {
       world.fail(new Error(`a node has crashed: ${error.stack}`));
@@ -183,7 +187,8 @@ export class Machine {
 
   #logged(line: string): void {
     const { world } = this.#site;
-    const { msg, err } = JSON.parse(line);
+    const { level, msg, err } = JSON.parse(line);
+    if (level >= errorLevel && msg.includes('"tailrace ')) this.advice = msg;
     world.trace?.(`    ${this.name}: ${msg}${err ? ` (${err.message})` : ""}`);
     if (/^(AssertionError|TypeError|ReferenceError)$/.test(err?.type))
       world.fail(`a node has logged a bug: ${err.stack}`);

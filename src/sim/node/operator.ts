@@ -62,6 +62,8 @@ export class Operator {
       const quietMs = begun === ended ? world.nowMs - Math.max(lastEndMs, beginMs) : 0;
       if (overview && findings.length === 0 && begun === ended) {
         this.damaged.clear();
+        this.commands.nextStep = "";
+        for (const machine of cluster.machines) machine.advice = "";
         return overview;
       }
       const text = findings.map(({ what, todo }) => `\n  ${what}. ${todo}`).join("");
@@ -110,8 +112,10 @@ export class Operator {
     const sizes = await Promise.all(members.map(sizeOf));
     const best = members[sizes.indexOf(Math.max(...sizes))];
     if (best === undefined) throw new Error("the operator has no machine left");
-    if (best.hasData) await this.commands.repair(best, { alone: true });
-    else {
+    if (best.hasData) {
+      await this.commands.repair(best, { alone: true });
+      this.#expectNext(/move their data folders away.*Start this node, then the others with empty folders/);
+    } else {
       best.insertDisk();
       await this.commands.restore(best);
     }
@@ -167,6 +171,12 @@ export class Operator {
     }
     if (!hasLeader) {
       if (!isMajorityDamaged || quietMs < 3 * patienceMs) return false;
+      const said = [
+        ...findings.map(({ todo }) => todo),
+        ...cluster.running.map((one) => one.advice),
+        commands.nextStep,
+      ];
+      if (!said.some((words) => words.includes("--alone"))) return false;
       await this.continueAlone();
       return true;
     }
@@ -248,9 +258,14 @@ export class Operator {
 
   async #repair(machine: Machine): Promise<boolean> {
     await machine.switchOff();
-    await this.commands.repair(machine);
+    if (await this.commands.repair(machine)) this.#expectNext(/start the node, and run "tailrace cluster status"/);
     machine.switchOn();
     return true;
+  }
+
+  #expectNext(step: RegExp): void {
+    const { nextStep } = this.commands;
+    if (!step.test(nextStep)) throw new Error(`a command doesn't name the next step\n  ${nextStep}`);
   }
 
   /** "Its host is gone". */

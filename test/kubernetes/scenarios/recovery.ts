@@ -43,7 +43,7 @@ export const recovery: Scenario = {
     "the steps for a lost majority keep the survivor's records": async (namespace) => {
       for (const text of [
         "maintenance=true",
-        "--alone --dry-run",
+        "--alone --save-plan",
         "delete pvc --field-selector",
         "maintenance=false",
       ]) {

@@ -18,10 +18,10 @@ import type { MemberList } from "../model/member.ts";
 import { isMajority } from "../raft/group.ts";
 import { diskOf, nodeOf, type ReplicaId } from "../raft/types.ts";
 import { nameOf } from "../replica/core-batch.ts";
-import { hasOtherVoters } from "../replica/own-log.ts";
 import { isCorruption } from "../replica/replica-errors.ts";
 import { corruptCatalogue, metaGroup, metaName } from "../stream/meta-log.ts";
 import { decodeVoters } from "../wire/checkpoint.ts";
+import { hasOtherVoters } from "../wire/own-log.ts";
 
 /** Interval at which other nodes are asked for the first batch of `_meta`. */
 const askIntervalMs = 500;

@@ -9,10 +9,10 @@ import { resumeHint } from "../model/branch.ts";
 import { freeSpaceReserve } from "../model/disk-advice.ts";
 import type { Limits } from "../model/limits.ts";
 import type { Notice } from "../model/notice.ts";
-import { hasOtherVoters } from "../replica/own-log.ts";
 import type { ServerHealth } from "../routing/cluster-view.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup } from "../stream/meta-log.ts";
+import { hasOtherVoters } from "../wire/own-log.ts";
 import type { NodeContext } from "./context.ts";
 
 export const corruptJournalAdvice =

@@ -14,7 +14,7 @@ import { loadId } from "../log/format/folder-id.ts";
 import { BootstrapFile, type CopyRecord, readCopyRecord } from "../membership/bootstrap-file.ts";
 import { resumeHint } from "../model/branch.ts";
 import { metaGroup } from "../model/stream-name.ts";
-import { isOwnLog } from "../replica/own-log.ts";
+import { isOwnLog } from "../wire/own-log.ts";
 import { changingFolder, noDataFolder, readingFolder } from "./check/open-folder.ts";
 import { recordLoss } from "./record-loss.ts";
 

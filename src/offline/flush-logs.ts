@@ -17,8 +17,8 @@ import {
 } from "../log/state/group-state.ts";
 import type { LogPosition } from "../log/state/types.ts";
 import type { StoredBatch } from "../model/batch.ts";
-import { isSuccessor } from "../replica/own-log.ts";
 import { checkpointPrefixBytes, decodeCheckpoint, encodeVoters } from "../wire/checkpoint.ts";
+import { isSuccessor } from "../wire/own-log.ts";
 import type { JournaledBatches } from "./check/journal-check.ts";
 import { logFolderPath } from "./check/segment-places.ts";
 import { metaGroup } from "./check/streams-seen.ts";

@@ -15,8 +15,8 @@ import { stateless } from "../log/state/log-state.ts";
 import type { GroupLog } from "../log/state/types.ts";
 import { BatchKind } from "../model/batch.ts";
 import { metaGroup } from "../model/stream-name.ts";
-import { isOwnLog, isSuccessor, votersIn } from "../replica/own-log.ts";
 import { resumeLog } from "../replica/sole-voter.ts";
+import { isOwnLog, isSuccessor, votersIn } from "../wire/own-log.ts";
 
 /** Concurrent changes share a sync. */
 const logsAtOnce = 500;

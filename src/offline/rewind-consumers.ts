@@ -9,7 +9,7 @@ import { counted } from "../base/units.ts";
 import { ConsumersSeen, type NewEnds } from "../consumer/rewind.ts";
 import type { DataFolder } from "../log/state/types.ts";
 import { consumersName } from "../model/stream-name.ts";
-import { isOwnLog } from "../replica/own-log.ts";
+import { isOwnLog } from "../wire/own-log.ts";
 import { metaGroup } from "./check/streams-seen.ts";
 import type { RepairPlan } from "./repair-plan.ts";
 import { visitFrom } from "./visit-log.ts";

@@ -5,8 +5,8 @@
 import { present } from "../base/assert.ts";
 import { concurrently } from "../base/concurrently.ts";
 import type { DataFolder, GroupLog } from "../log/state/types.ts";
-import { isOnlyVoter, isOwnLog, votersIn } from "../replica/own-log.ts";
 import { resumeLog } from "../replica/sole-voter.ts";
+import { isOnlyVoter, isOwnLog, votersIn } from "../wire/own-log.ts";
 import { VotersSeen } from "./check/voters.ts";
 import { visitFrom } from "./visit-log.ts";
 

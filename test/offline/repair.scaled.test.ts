@@ -15,7 +15,7 @@ import { BatchKind } from "../../src/model/batch.ts";
 import { DataFolderError } from "../../src/model/disk-errors.ts";
 import { TailraceError } from "../../src/model/errors.ts";
 import { repairOn } from "../../src/offline/repair.ts";
-import { isOnlyVoter } from "../../src/replica/own-log.ts";
+import { isOnlyVoter } from "../../src/wire/own-log.ts";
 import { once, python, readByPage } from "../format/both-readers.ts";
 import { type CliResult, runCli } from "../support/cli.ts";
 import { openFolder } from "../support/data-folder.ts";

@@ -16,7 +16,7 @@ import type { CheckedLog } from "../../offline/check/log-check.ts";
 import type { BatchPlace } from "../../offline/check/log-findings.ts";
 import type { StreamsSeen } from "../../offline/check/streams-seen.ts";
 import { isCorrupt } from "../../offline/report.ts";
-import { votersIn } from "../../replica/own-log.ts";
+import { votersIn } from "../../wire/own-log.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { standardOutput } from "../common/output.ts";
 import { batchView } from "./batch-view.ts";

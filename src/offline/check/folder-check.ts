@@ -11,7 +11,7 @@ import { readHeader } from "../../log/format/batch-reader.ts";
 import { readFileStart } from "../../log/segments/segment-files.ts";
 import { nothingFlushed } from "../../log/state/group-state.ts";
 import type { StoredBatch } from "../../model/batch.ts";
-import { votersIn } from "../../replica/own-log.ts";
+import { votersIn } from "../../wire/own-log.ts";
 import type { Finding } from "./finding.ts";
 import { type CheckedId, checkId } from "./id-check.ts";
 import { type CheckedJournal, checkJournal, type KnownLog } from "./journal-check.ts";

@@ -4,8 +4,8 @@
  */
 
 import { BatchKind, type StoredBatch } from "../../model/batch.ts";
-import { votersIn } from "../../replica/own-log.ts";
 import { checkpointPrefixBytes, decodeCheckpoint, encodeVoters, type StoredReplica } from "../../wire/checkpoint.ts";
+import { votersIn } from "../../wire/own-log.ts";
 
 /** Collects the voters of each log from the batches that it visits. */
 export class VotersSeen {

@@ -3,7 +3,7 @@
  * @module
  */
 import { sameBytes } from "../base/bytes.ts";
-import { decodeVoters, type StoredReplica } from "../wire/checkpoint.ts";
+import { decodeVoters, type StoredReplica } from "./checkpoint.ts";
 
 /** Decodes a log's note, the field in which the journal stores the log's voters. Empty if the note can't be decoded. */
 export function votersIn(note: Uint8Array): StoredReplica[] {

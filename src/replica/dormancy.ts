@@ -8,8 +8,35 @@ import { every } from "../base/every.ts";
 import { sleepAtMost } from "../base/sleep.ts";
 import { Waker } from "../base/waker.ts";
 import type { Timer } from "../host/clock.ts";
-import { diskOf } from "../raft/types.ts";
-import type { GroupDriver, ReplicaGroup } from "./replica-group.ts";
+import type { Group } from "../raft/group.ts";
+import type { Input } from "../raft/inputs.ts";
+import type { RaftNode } from "../raft/node.ts";
+import { diskOf, type LogEnd, type ReplicaId } from "../raft/types.ts";
+import type { RaftDriverOptions } from "./driver-options.ts";
+import type { Consensus, ReplicaMachine } from "./types.ts";
+
+/** The members of `ReplicaGroup` that this module uses. That class documents them. */
+interface Sleeper extends Consensus {
+  readonly self: ReplicaId;
+  readonly state: Group | undefined;
+  readonly machine: Pick<ReplicaMachine, "isClosed" | "wasRead"> | undefined;
+  readonly voters: readonly ReplicaId[];
+  readonly last: LogEnd;
+  readonly hasUncommitted: boolean;
+  readonly gate: Promise<void> | undefined;
+  lastChange: number;
+  wasCurrent: boolean;
+  sleep(): boolean;
+  onRole(listener: () => void): () => void;
+}
+
+interface Driver {
+  readonly core: RaftNode;
+  readonly options: RaftDriverOptions;
+  readonly isStopped: boolean;
+  group(group: number): Sleeper | undefined;
+  submit(input: Input): void;
+}
 
 /** Rounds in each `quietMs`. */
 const roundsPerQuiet = 10;
@@ -24,15 +51,15 @@ const readerReturnsMs = 250;
 const findLeaderMaxMs = 30_000;
 
 export class Dormancy {
-  readonly #driver: GroupDriver;
+  readonly #driver: Driver;
   /** Only replicas that are awake. */
-  readonly #times = new WeakMap<ReplicaGroup, { readonly wokeAtMs: number; readAtMs: number }>();
+  readonly #times = new WeakMap<Sleeper, { readonly wokeAtMs: number; readAtMs: number }>();
   /** For dormant replicas that aren't current yet: a bit for each voter whose log has ended at the same place. */
-  readonly #sameEnds = new WeakMap<ReplicaGroup, number>();
+  readonly #sameEnds = new WeakMap<Sleeper, number>();
   #timer: Timer | undefined;
   #changes = 0;
 
-  constructor(driver: GroupDriver) {
+  constructor(driver: Driver) {
     this.#driver = driver;
   }
 
@@ -63,19 +90,19 @@ export class Dormancy {
     return this.#changes;
   }
 
-  woke(replica: ReplicaGroup): void {
+  woke(replica: Sleeper): void {
     const nowMs = this.#nowMs;
     this.#times.set(replica, { wokeAtMs: nowMs, readAtMs: nowMs });
   }
 
-  slept(replica: ReplicaGroup): void {
+  slept(replica: Sleeper): void {
     this.#times.delete(replica);
     this.#sameEnds.delete(replica);
     replica.lastChange = this.nextChange();
   }
 
   /** Whether a replica has woken so recently that its group may still be electing, or its followers still waking. */
-  hasJustWoken(replica: ReplicaGroup): boolean {
+  hasJustWoken(replica: Sleeper): boolean {
     const times = this.#times.get(replica);
     return replica.isOnDemand && times !== undefined && this.#nowMs < times.wokeAtMs + justWokenMs;
   }
@@ -90,7 +117,7 @@ export class Dormancy {
   }
 
   /** See `Consensus.findLeader`. */
-  async findLeader(replica: ReplicaGroup): Promise<void> {
+  async findLeader(replica: Sleeper): Promise<void> {
     replica.seekLeader();
     if (replica.leadership.kind !== "unknown" || replica.hasEnded) return;
     const waker = new Waker();
@@ -106,7 +133,7 @@ export class Dormancy {
    * that is so for all voters, the replica has all that was committed before the start, and can be read without an
    * election.
    */
-  sameEndOn(replica: ReplicaGroup, disk: string): void {
+  sameEndOn(replica: Sleeper, disk: string): void {
     // An empty log also equals that of a new replica, which says nothing about the voter that it replaces.
     if (replica.wasCurrent || !replica.isDormant || replica.hasUncommitted || replica.last.term === 0) return;
     // An old disk may only seem to be the sole voter.

@@ -13,7 +13,15 @@ import { type Group, isMajority } from "../raft/group.ts";
 import type { RaftNode } from "../raft/node.ts";
 import { type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 import type { RaftDriverOptions } from "./driver-options.ts";
-import type { ReplicaGroup } from "./replica-group.ts";
+import type { Consensus, ReplicaMachine } from "./types.ts";
+
+/** The members of `ReplicaGroup` that this module uses. That class documents them. */
+interface Stored extends Pick<Consensus, "log" | "leadingTerm"> {
+  readonly state: Group | undefined;
+  readonly machine: Pick<ReplicaMachine, "isArchiving"> | undefined;
+  notifyRole(): void;
+  transfer(): Promise<void>;
+}
 
 /** How long a leader that has left because of a full disk stays the next time, if other disks seem to be full too. */
 const fullLeaderMinMs = 60_000;
@@ -23,9 +31,9 @@ export class FullDisks {
   readonly #options: RaftDriverOptions;
   readonly #atReserve = new Set<NodeId>();
   /** The end of a log when the disk last had no space for a received batch. */
-  readonly #stuckAt = new WeakMap<ReplicaGroup, number>();
+  readonly #stuckAt = new WeakMap<Stored, number>();
   /** When a replica last transferred leadership because the disk was full, and the end of its log then. */
-  readonly #left = new WeakMap<ReplicaGroup, { readonly atMs: number; readonly offset: number }>();
+  readonly #left = new WeakMap<Stored, { readonly atMs: number; readonly offset: number }>();
 
   constructor(core: RaftNode, options: RaftDriverOptions) {
     this.#core = core;
@@ -55,19 +63,19 @@ export class FullDisks {
   }
 
   /** The disk had no space for a batch that the replica has received. */
-  stuck(replica: ReplicaGroup): void {
+  stuck(replica: Stored): void {
     const { index } = replica.log.durableEnd;
     if (this.#stuckAt.get(replica) === index) return;
     this.#stuckAt.set(replica, index);
     replica.notifyRole();
   }
 
-  isStuck(replica: ReplicaGroup): boolean {
+  isStuck(replica: Stored): boolean {
     return replica.log.durableEnd.index === this.#stuckAt.get(replica) && replica.leadingTerm === undefined;
   }
 
   /** See `Consensus.transferAway`. */
-  transferAway(replica: ReplicaGroup): void {
+  transferAway(replica: Stored): void {
     const { state } = replica;
     if (state?.role.kind !== "leader" || state.log.voters.length === 1) return;
     // Another leader would have to reject the appends too.

@@ -518,13 +518,8 @@ directed("the status doesn't report a stream that is between two leaders", { vot
     ["_meta", "a"],
     ["_meta", "b"],
   ] as const) {
-    let isDone = false;
-    const transfer = app.client.services.cluster
-      .transferLeadership({ what: { case: "stream", value: name }, to })
-      .finally(() => {
-        isDone = true;
-      });
-    for (; !isDone; await world.sleep(2))
+    const transfer = app.client.services.cluster.transferLeadership({ what: { case: "stream", value: name }, to });
+    for (const endMs = world.nowMs + 700; world.nowMs < endMs; await world.sleep(10))
       assert.deepEqual((await operator.commands.status())?.cluster.leaderlessStreams, []);
     await transfer;
   }

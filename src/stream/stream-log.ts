@@ -151,6 +151,8 @@ export class StreamLog implements GroupMachine, CountedLog {
   }
 
   get snapshotPointer(): SnapshotPointer | undefined {
+    // The unreadable part of the log may have a later snapshot.
+    if (this.#replica?.loadError) return undefined;
     // rule snapshot-counts-once-committed: an election could remove a later one
     const { snapshot } = this.machine.facts;
     return snapshot && snapshot.offset > this.logStart ? snapshot : undefined;

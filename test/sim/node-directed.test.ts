@@ -540,3 +540,23 @@ directed("the status names a stream whose only replica is on a dead node", { vot
   assert.match(findings.map(({ what, todo }) => `${what}. ${todo}`).join(), new RegExp(advice));
   restart();
 });
+
+directed(
+  "an only copy that is corrupt after a snapshot doesn't offer it as the latest",
+  { isStandalone: true },
+  async (stage) => {
+    const { app, scene } = stage;
+    const { streams } = app.client.services;
+    const stream = app.client.stream("s", { codec: text });
+    for (const offset of [1n, 2n, 3n, 4n]) {
+      await stream.append("record");
+      await streams.setSnapshot({ name: "s", offset, value: new Uint8Array(100_000).fill(1) });
+    }
+    const machine = scene.cluster.machineOf("a");
+    await corrupt(stage, machine, "s", 0.6);
+    machine.switchOn();
+    await scene.world.sleep(3_000);
+    await assert.rejects(streams.getSnapshot({ name: "s", omitValue: true }), /corrupt/);
+    assert.equal((await streams.getStream({ name: "s" })).stream?.snapshot, undefined);
+  },
+);

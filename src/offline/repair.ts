@@ -67,6 +67,7 @@ export interface RepairOptions extends RepairRequest {
   readonly nodeId?: string;
 }
 
+const startHint = 'Next: start the node, and run "tailrace cluster status"';
 const growHint =
   "Next: stop all other nodes, and move their data folders away, even those that were restarted empty: they belong to the old cluster. " +
   'Start this node, then the others with empty folders, and run "tailrace cluster status"';
@@ -105,13 +106,14 @@ export async function repairOn(host: OfflineHost, folder: string, options: Repai
     if (plan.kind === "new cluster") await disk.remove(`${folder}/${peersMarkerName}`);
     await confirm(disk, folder);
   } else if (!isRenamed) {
-    await print(["no corruption found: there is nothing to repair"]);
+    // A repair that was killed may have been complete.
+    await print(["no corruption found: there is nothing to repair", startHint]);
     return;
   }
   const kept = quarantines.map((name) => `${folder}/${name}`).join(" and ");
   await print([
     `repaired: the folder is intact. ${kept === "" ? "Nothing was lost" : `Quarantined data is in ${kept}`}`,
-    step.kind === "prepared" && options.alone ? growHint : 'Next: start the node, and run "tailrace cluster status"',
+    step.kind === "prepared" && options.alone ? growHint : startHint,
   ]);
 }
 

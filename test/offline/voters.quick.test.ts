@@ -67,7 +67,7 @@ describe("in a cluster of several nodes", () => {
     assert.deepEqual(await votersOf(data, old), expected);
     const printed: string[] = [];
     await repairOn({ ...systemHost, disk }, data, { acceptLoss: true }, async (lines) => void printed.push(...lines));
-    assert.deepEqual(printed, ["no corruption found: there is nothing to repair"]);
+    assert.match(printed.join("\n"), /^no corruption found: there is nothing to repair\nNext: start the node/);
     assert.deepEqual(await votersOf(data, old), expected);
   });
 
@@ -80,6 +80,6 @@ describe("in a cluster of several nodes", () => {
     assert.equal(fs.readdirSync(path.join(data, "repaired")).length, 1);
     const printed: string[] = [];
     await repairOn({ ...systemHost, disk }, data, { acceptLoss: true }, async (lines) => void printed.push(...lines));
-    assert.deepEqual(printed, ["no corruption found: there is nothing to repair"]);
+    assert.match(printed.join("\n"), /^no corruption found: there is nothing to repair\nNext: start the node/);
   });
 });

@@ -136,7 +136,7 @@ export class Commands {
 
   /** `tailrace repair` on a stopped node, with a plan or `--accept-loss`. Returns false if it has nothing to do, or rejects the folder. */
   async repair(machine: Machine, request: RepairRequest = {}): Promise<boolean> {
-    const { cluster, world } = this.#scene;
+    const { cluster, ledger, world } = this.#scene;
     const line = `$ repair${request.alone ? " --alone" : ""} on ${machine.name}`;
     const plan = await repairPlanOf(machine, request);
     if (plan instanceof DataFolderError) this.nextStep = plan.todo;
@@ -150,6 +150,7 @@ export class Commands {
     const print = async (lines: readonly string[]) => {
       for (const one of lines) world.trace?.(`    ${one}`);
       this.nextStep = lines.at(-1) ?? "";
+      ledger.isPolicyLost ||= lines.some((one) => one.includes('until you run "tailrace acl set"'));
       this.isArchiveIdLost ||= lines.some((one) => one.includes(`remove the object ${ownerKey}`));
     };
     const consent = this.#random.chance(0.8) ? { saved: lossPlanOf(plan) } : { acceptLoss: true };

@@ -4,7 +4,17 @@
  */
 import { hash } from "node:crypto";
 import type { Timer } from "../../host/clock.ts";
+import { Callers } from "../../server/service/auth/callers.ts";
 import type { World } from "./world.ts";
+
+/** Stands in for an administrator's certificate, because the simulated network has no TLS. */
+export const administratorHeader = "simulated-administrator";
+
+const administrator = {
+  subject: { name: "cert:admin", roles: [], isAdministrator: true },
+  expiresAtMicros: Number.MAX_SAFE_INTEGER,
+};
+const { identify } = Callers.prototype;
 
 /** Returns a function that restores the globals. */
 export function patchGlobals(world: World): () => void {
@@ -63,6 +73,11 @@ export function patchGlobals(world: World): () => void {
         Buffer.from(random.bytes(16))
           .toString("hex")
           .replace(/(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-"),
+    }),
+    replace(Callers.prototype, {
+      identify(this: Callers, credentials: Parameters<Callers["identify"]>[0]) {
+        return credentials.header(administratorHeader) ? administrator : identify.call(this, credentials);
+      },
     }),
     // The real one runs on another thread.
     replace(crypto.subtle, {

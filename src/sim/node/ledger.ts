@@ -34,6 +34,8 @@ export class Ledger {
   catalogueLosses = 0;
   /** The number of announced losses of any kind. */
   losses = 0;
+  /** A repair has said that only administrators have access, until the policy is set again. */
+  isPolicyLost = false;
   /** Whether a file was ever damaged. */
   hasDamage = false;
   /** When each complete backup began, by its name. */

@@ -21,6 +21,7 @@ export interface ClusterForksOptions {
   readonly served: (local: LocalStream, requester: Requester) => ServedStream;
   readonly metaRoute: (requester: Requester) => LeaderRoute;
   readonly caughtUp: (requester: Requester, name: string) => Promise<void>;
+  readonly caughtUpInTerm: () => Promise<void>;
 }
 
 export class ClusterForks implements Forks<ServedStream> {
@@ -78,7 +79,8 @@ export class ClusterForks implements Forks<ServedStream> {
     const route = this.#options.metaRoute(requester);
     const label = { what: `Cannot create stream "${name}"`, stream: name };
     route.checkAcceptsChanges(label);
-    return await route.lead({ label, ...work, repeats: true }).catch((error: unknown) => {
+    const here = () => this.#options.caughtUpInTerm().then(work.here);
+    return await route.lead({ label, here, there: work.there, repeats: true }).catch((error: unknown) => {
       throw hasReason(error, "not_ready", "fate_unknown") && this.#options.isDeleting(name)
         ? nameNotFreeYet(label)
         : error;

@@ -83,6 +83,8 @@ export class ClusterStreams implements Streams<ServedStream> {
    */
   readonly #views = new WeakMap<LocalStream, RemoteView>();
   #isListable = false;
+  /** The latest term in which this node, as the leader of `_meta`, has had all changes of earlier terms. */
+  #caughtUpTerm: number | undefined;
 
   constructor({
     local,
@@ -105,6 +107,7 @@ export class ClusterStreams implements Streams<ServedStream> {
       served: (stream, requester) => this.#served(stream, requester),
       metaRoute: (requester) => this.metaRoute(requester),
       caughtUp: (requester, name) => this.caughtUp(requester, name),
+      caughtUpInTerm: () => this.#caughtUpInTerm(),
     });
   }
 
@@ -375,6 +378,7 @@ export class ClusterStreams implements Streams<ServedStream> {
     const creation = this.metaRoute(asCreator(requester, wishes)).lead({
       label,
       here: async () => {
+        await this.#caughtUpInTerm();
         const { stream, created: isNew } = await here(wishes);
         return { id: stream.id, created: isNew };
       },
@@ -397,6 +401,16 @@ export class ClusterStreams implements Streams<ServedStream> {
     // An older leader responds with the stream that it is deleting.
     if (!created && this.#isDeleting(name, id)) throw nameNotFreeYet(label);
     return { stream: this.get(name, id, requester), created };
+  }
+
+  /** Precedes a creation. A new leader may not know yet that earlier changes, such as a quota, are committed. */
+  async #caughtUpInTerm(): Promise<void> {
+    const { replica } = this.#local.get(metaName).log;
+    const term = replica?.status.leadingTerm;
+    if (term === this.#caughtUpTerm) return;
+    await replica?.confirm();
+    await this.#local.caughtUp();
+    this.#caughtUpTerm = term;
   }
 
   #isDeleting(name: string, id?: number): boolean {

@@ -8,7 +8,7 @@
 import type { Logger } from "pino";
 import { present } from "../base/assert.ts";
 import { sleep } from "../base/sleep.ts";
-import type { Clock } from "../host/clock.ts";
+import type { Clock, Timer } from "../host/clock.ts";
 import type { DataFolder, GroupLog } from "../log/state/types.ts";
 import { newMetaLog } from "../membership/meta-creation.ts";
 import type { FirstMetaBatch, MemberNet } from "../membership/types.ts";
@@ -26,7 +26,7 @@ import { hasOtherVoters } from "../wire/own-log.ts";
 /** Interval at which other nodes are asked for the first batch of `_meta`. */
 const askIntervalMs = 500;
 /** A node that has just started doesn't know the others yet. */
-const quietAttempts = 10;
+const quietMs = 5_000;
 /** Size of each read from `_meta`. */
 const readBytes = 1 << 20;
 
@@ -36,7 +36,6 @@ export interface MetaRebuildOptions {
   readonly membership: Pick<MemberList, "members">;
   readonly net: Pick<MemberNet, "join">;
   readonly clock: Clock;
-  readonly logger: Logger;
   readonly isStopped: () => boolean;
 }
 
@@ -51,6 +50,14 @@ export async function needsMetaRebuild(folder: DataFolder): Promise<boolean> {
   if (log.corruption === undefined) return false;
   if (!hasOtherVoters(log, [folder.diskId])) throw corruptCatalogue(log.corruption);
   return true;
+}
+
+/** Says what to do if the rebuild takes long. It may wait for the other nodes' catalogue, or for their cluster's id. */
+export function adviseOnSlowRebuild(clock: Clock, logger: Logger): Timer {
+  const advice =
+    "No majority of the voters offers an intact list of streams. Start the nodes that are down. If none is down, stop all nodes, " +
+    'and run "tailrace repair DIR --alone --save-plan plan.json" on one whose list is intact, or else on the one with the most data';
+  return clock.after(quietMs, () => logger.error(advice));
 }
 
 /** Reads the batches that the node needs at startup, so that the log detects any corruption in them. */
@@ -73,18 +80,13 @@ async function readStartupBatches(log: GroupLog): Promise<void> {
  * the new replica could never get a vote, and the corrupt log may be the best that is left.
  */
 export async function rebuildMeta(options: MetaRebuildOptions): Promise<void> {
-  const { folder, clock, logger, isStopped } = options;
-  for (let attempt = 1; ; attempt++) {
+  const { folder, clock, isStopped } = options;
+  for (;;) {
     const firstBatch = await fetchFirstBatch(options);
     if (isStopped()) return;
     if (firstBatch) {
       await folder.rebuild(newMetaLog(firstBatch));
       return;
-    }
-    if (attempt === quietAttempts) {
-      logger.error(
-        'No majority of the voters offers an intact list of streams. Start the nodes that are down. If none is down, stop all nodes, and run "tailrace repair --alone" on one whose list is intact, or else on the one with the most data',
-      );
     }
     await sleep(clock, askIntervalMs);
   }

@@ -560,3 +560,30 @@ directed(
     assert.equal((await streams.getStream({ name: "s" })).stream?.snapshot, undefined);
   },
 );
+
+directed("a new leader keeps a quota that it doesn't yet know to be committed", { voters: 3 }, async (stage) => {
+  const { app, scene } = stage;
+  const { cluster, world } = scene;
+  const { streams } = app.client.services;
+  await streams.setQuota({ quota: { prefix: "users/{sub}/*", maxStreams: 1n } });
+  await streams.createStream({ name: "users/al/first" });
+  // The commit index is stored lazily. The first node serves without a leader after a while, and then wins the election.
+  const restarts = [cluster.machineOf("b").beginOutage(), cluster.machineOf("c").beginOutage()];
+  for (const machine of cluster.members) machine.cutPower();
+  await world.sleep(16_000);
+  for (const restart of restarts) restart();
+  const { url } = cluster.machineOf("a");
+  await cluster.through(url, async ({ services }) => {
+    await assert.rejects(services.streams.createStream({ name: "users/al/second" }), /quota_max_streams/);
+  });
+});
+
+directed("voters that have all lost their cluster's id say how to go on", { voters: 2 }, async (stage) => {
+  const machines = [...stage.scene.cluster.members];
+  // A rebuilt catalogue has the id only in its first batch.
+  await stage.operator.continueAlone();
+  while (stage.scene.cluster.voters < 2) await stage.operator.cure();
+  await Promise.all(machines.map((machine) => machine.switchOff()));
+  for (const machine of machines) await corrupt(stage, machine, "_meta", 0);
+  for (const machine of machines) machine.switchOn();
+});

@@ -26,7 +26,13 @@ import { isCorruption } from "../../replica/replica-errors.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import { type Level, levelsUpTo, supportedLevels } from "../../wire/features.ts";
 import { type SoleRange, soleRangeOf } from "../catalogue-guard.ts";
-import { checkSameCluster, type MetaRebuildOptions, needsMetaRebuild, rebuildMeta } from "../meta-rebuild.ts";
+import {
+  adviseOnSlowRebuild,
+  checkSameCluster,
+  type MetaRebuildOptions,
+  needsMetaRebuild,
+  rebuildMeta,
+} from "../meta-rebuild.ts";
 import { OtherNodes } from "../other-nodes.ts";
 import type { Listening } from "./listen.ts";
 import type { ClusterNodeOptions } from "./options.ts";
@@ -76,9 +82,11 @@ export async function joinCluster(listening: Listening, folder: DataFolder): Pro
   const { seeds, bootstrapExpect = 1 } = options.cluster;
   const mayCreate = !isMetaCorrupt && seeds.length === 0 && bootstrapExpect === 1;
   const origin = stored ?? (mayCreate ? await createCluster(folder, options) : undefined);
-  const { clusterId, membership } = origin
-    ? await rejoin(listening, folder, origin, isMetaCorrupt)
-    : await findCluster(listening, folder, isMetaCorrupt);
+  const advice = isMetaCorrupt ? adviseOnSlowRebuild(options.host.clock, logger) : undefined;
+  const joining = origin
+    ? rejoin(listening, folder, origin, isMetaCorrupt)
+    : findCluster(listening, folder, isMetaCorrupt);
+  const { clusterId, membership } = await joining.finally(() => advice?.cancel());
   markPeers(membership, options.host.disk, options.dataFolder, (err) =>
     logger.warn({ err }, "Cannot record in the data folder that this node has peers"),
   );
@@ -139,9 +147,9 @@ async function copyMeta(
   options: ClusterNodeOptions,
   member: Pick<MetaRebuildOptions, "folder" | "clusterId" | "membership" | "net">,
 ): Promise<void> {
-  const { fault, logger } = options;
+  const { fault } = options;
   options.progress("the list of streams is corrupt on this node: waiting to copy it from another node");
-  await rebuildMeta({ ...member, clock: options.host.clock, logger, isStopped: () => fault.isRaised });
+  await rebuildMeta({ ...member, clock: options.host.clock, isStopped: () => fault.isRaised });
   fault.throwIfRaised();
 }
 

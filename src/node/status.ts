@@ -91,7 +91,7 @@ export class NodeStatus {
 
   get health(): ServerHealth {
     if (!this.#isStopping) return this.#ownHealth();
-    return { kind: "stopping", why: "it is stopping, and is transferring leadership of its streams to other nodes" };
+    return { kind: "stopping", why: "it is transferring leadership of its streams to other nodes" };
   }
 
   #ownHealth(): ServerHealth {

@@ -3,6 +3,7 @@
  * @module
  */
 import { Code } from "@connectrpc/connect";
+import { latestOf } from "../../base/latest-of.ts";
 import { pause } from "../../client/common/retry.ts";
 import { type NodeClient, RequestError } from "../../client/index.ts";
 import { namesMax, type Overview } from "../../cluster/diagnosis/overview.ts";
@@ -32,7 +33,8 @@ export async function watchCluster(addresses: Addresses, text: (seen: Overview) 
     for (; ; await pause(pauseMs)) {
       let hasResponded = false;
       try {
-        for await (const response of cluster.watchServers({ namesMax, intervalMs })) {
+        // Asking the other nodes takes seconds while one is down, and the updates would queue up meanwhile.
+        for await (const response of latestOf(cluster.watchServers({ namesMax, intervalMs }))) {
           [hasResponded, isReported] = [true, false];
           last = text(await overview(response));
           await show(last);

@@ -33,4 +33,9 @@ test("a repair is bound to its plan's folder, flags and losses", { timeout: 120_
   assert.deepEqual(JSON.parse(fs.readFileSync(file, "utf8")).losses, []);
   assert.match(await runOk("", ["repair", data, "--alone", "--save-plan", file]), /^small +records from offset 5 on$/m);
   assert.match(await rejection(worse, "--alone"), /the plan is for another data folder/);
+
+  // As on a read-only file system, the temporary file can be neither written nor removed.
+  const unwritable = await run("", ["repair", data, "--save-plan", path.join(path.dirname(file), "x".repeat(250))]);
+  assert.match(unwritable.stderr, /cannot write .* Or use "--save-plan - > plan.json"/i);
+  assert.match((await run("", ["repair", data, "--plan", "-"])).stderr, /standard input is empty.*"kubectl exec"/i);
 });

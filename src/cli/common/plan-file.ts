@@ -32,7 +32,7 @@ export async function savePlan(file: string, { losses, ...head }: LossPlan): Pro
     checkReplaceable(file);
     await replaceFiles([{ path: file, text, mode: 0o644 }]).catch((error: unknown) => {
       if (!(error instanceof CommandError)) throw error;
-      throw new CommandError(`${error.message} With "--save-plan -", the plan goes to standard output.`);
+      throw new CommandError(`${error.message} Or use "--save-plan - > plan.json", and later "--plan - < plan.json".`);
     });
   }
   return file;
@@ -66,6 +66,10 @@ export function readPlan(file: string, command: LossPlan["command"]): LossPlan {
     bytes = readAtMost(file === "-" ? standardInput : file, planMaxBytes);
   } catch (error) {
     throw cannotRead(name, error, exitCodes.usage);
+  }
+  if (file === "-" && bytes.length === 0) {
+    const hint = 'Add "< plan.json" to the command, and -i to "kubectl exec" or "docker run"';
+    throw new CommandError(`Standard input is empty. ${hint}.`, exitCodes.usage);
   }
   const plan = parse(decodeText(bytes));
   if (plan === undefined) throw new CommandError(`${name} is not a complete plan. ${newPlanHint}.`, exitCodes.usage);

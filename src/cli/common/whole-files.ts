@@ -32,7 +32,7 @@ export async function createFiles(files: readonly WholeFile[]): Promise<void> {
       await replaceFiles([file]);
     }
   } catch (error) {
-    await Promise.all(created.map((file) => fs.rm(file, { force: true })));
+    await discard(created);
     throw error;
   }
 }
@@ -54,10 +54,15 @@ export async function replaceFiles(files: readonly WholeFile[]): Promise<void> {
       });
     }
   } catch (error) {
-    await Promise.all(written.map(({ from }) => fs.rm(from, { force: true })));
+    await discard(written.map(({ from }) => from));
     throw error;
   }
   for (const folder of new Set(written.map(({ to }) => path.dirname(to)))) await syncFolder(folder);
+}
+
+/** Never rejects: on a read-only file system, even the removal of a missing file fails, and would hide the first error. */
+async function discard(files: readonly string[]): Promise<void> {
+  await Promise.allSettled(files.map((file) => fs.rm(file)));
 }
 
 interface Owner {

@@ -3,7 +3,7 @@
  * carries the operator's consent from the repair to the cluster, which resumes the stream.
  * @module
  */
-import type { Disk } from "../host/disk.ts";
+import type { Disk, DiskReads } from "../host/disk.ts";
 import { repairedMarkerName } from "./format/format.ts";
 
 export async function markRepaired(disk: Disk, folder: string, ids: readonly number[]): Promise<void> {
@@ -15,7 +15,7 @@ export async function markRepaired(disk: Disk, folder: string, ids: readonly num
   await disk.syncFolder(folder);
 }
 
-export async function repairedIn(disk: Disk, folder: string): Promise<number[]> {
+export async function repairedIn(disk: DiskReads, folder: string): Promise<number[]> {
   const names = (await disk.list(`${folder}/${repairedMarkerName}`)) ?? [];
   return names.filter((name) => /^[1-9]\d{0,14}$/.test(name)).map(Number);
 }

@@ -69,8 +69,15 @@ export interface NewCatalogue {
   readonly facts: Omit<CatalogueFacts, "clusterId">;
 }
 
+interface EarlierRepairs {
+  /** The disk ids that the folder had before them. */
+  readonly disks: readonly Uint8Array[];
+  /** The streams whose only copy they have shortened, and that the cluster has yet to resume. */
+  readonly waiting: ReadonlySet<number>;
+}
+
 /** The part of a plan that concerns the whole folder. */
-interface FolderPlan {
+interface FolderPlan extends Pick<EarlierRepairs, "waiting"> {
   readonly checked: CheckedFolder;
   readonly kind: RepairKind;
   /**
@@ -112,11 +119,10 @@ export interface RepairRequest {
 
 /**
  * Plans a repair.
- * @param former Disk ids that the folder had before earlier repairs.
  * @throws {DataFolderError} Only other nodes can repair the catalogue.
  */
-export function planRepair(checked: CheckedFolder, request: RepairRequest, former: readonly Uint8Array[]): RepairPlan {
-  const folder = planFolder(checked, request, former);
+export function planRepair(checked: CheckedFolder, request: RepairRequest, earlier: EarlierRepairs): RepairPlan {
+  const folder = planFolder(checked, request, earlier);
   const { id, journal, names, misplaced } = checked;
   const { deleted, catalogue: listed } = names;
   const meta = checked.logs.find(({ known }) => known.group === metaGroup);
@@ -155,7 +161,8 @@ export function planRepair(checked: CheckedFolder, request: RepairRequest, forme
   return { ...plan, logs, catalogue: forNewCluster(catalogue), bare };
 }
 
-function planFolder(checked: CheckedFolder, request: RepairRequest, former: readonly Uint8Array[]): FolderPlan {
+function planFolder(checked: CheckedFolder, request: RepairRequest, earlier: EarlierRepairs): FolderPlan {
+  const { disks: former, waiting } = earlier;
   const { id, journal } = checked;
   const isJournalLost = journal?.isCorrupt === true;
   const own = [...(id.id ? [id.id.diskId] : []), ...former];
@@ -165,7 +172,7 @@ function planFolder(checked: CheckedFolder, request: RepairRequest, former: read
     votersOf(checked).some(({ diskId }) => !own.some((disk) => sameBytes(disk, diskId)));
   const formerDisks = request.newDiskId ? [] : isJournalLost ? own : former;
   const takesOver = !isJournalLost && journal !== undefined && hasVoterOf(journal, formerDisks);
-  const plan = { checked, formerDisks, takesOver };
+  const plan = { checked, formerDisks, takesOver, waiting };
   // `newDiskId` is for a copy of a node's folder, and the original node may still be running. If the original is the
   // only voter, the copy must start a new cluster. Otherwise the copy stays in the cluster, but doesn't inherit the
   // original's role as a voter.
@@ -349,11 +356,13 @@ function planLog(folder: FolderPlan, log: CheckedLog, isOrphan: boolean): LogPla
 
 /** @param isCut Whether the log is known to lose batches. */
 function outcomeOf(folder: FolderPlan, group: number, isCut: boolean): LogOutcome {
-  const { checked, kind, formerDisks, takesOver, hasPeers } = folder;
+  const { checked, kind, formerDisks, takesOver, hasPeers, waiting } = folder;
   // A catalogue without peers is rebuilt instead.
   if (group === metaGroup) return isCut ? "refilled" : "kept";
   // A lost frame doesn't say which logs it extended.
   if (!isCut && !checked.journal?.isCorrupt && !(takesOver && hasPeers)) return "kept";
+  // Such a log has no vote, but the consent to its earlier repair still counts.
+  if (waiting.has(group)) return "resumed";
   const state = checked.journal?.groups.get(group)?.state;
   const disks = [...(checked.id.id ? [checked.id.id.diskId] : []), ...formerDisks];
   return kind !== "new cluster" && state !== undefined && hasOtherVoters(state, disks) ? "refilled" : "resumed";

@@ -26,7 +26,7 @@ import { shortenFile, writeSynced } from "../log/disk/files.ts";
 import { type FolderId, makeId, writeId } from "../log/format/folder-id.ts";
 import { peersMarkerName } from "../log/format/format.ts";
 import { draftName, exchange, isExchangeOpen, writeDraft } from "../log/recovery/new-journal.ts";
-import { keepRepaired } from "../log/repaired-marker.ts";
+import { keepRepaired, repairedIn } from "../log/repaired-marker.ts";
 import { newClusterId } from "../model/cluster-id.ts";
 import { DataFolderError } from "../model/disk-errors.ts";
 import type { LossPlan } from "../model/loss-plan.ts";
@@ -303,7 +303,8 @@ async function confirm(disk: Disk, folder: string): Promise<void> {
 export async function planFor(checked: CheckedFolder, request: RepairRequest, disk: DiskReads): Promise<RepairPlan> {
   const { id, path: folder } = checked;
   if (id.id) {
-    const plan = planRepair(checked, request, await formerDisks(disk, folder, id.id, systemHash));
+    const disks = await formerDisks(disk, folder, id.id, systemHash);
+    const plan = planRepair(checked, request, { disks, waiting: new Set(await repairedIn(disk, folder)) });
     const names = await disk.list(folder);
     // rule lost-journal-keeps-peers: otherwise the folder would become a cluster of its own
     if (assumesNoPeers(plan) && names?.includes(peersMarkerName)) throw repairedByOthers(checked);

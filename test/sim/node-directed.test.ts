@@ -587,3 +587,16 @@ directed("voters that have all lost their cluster's id say how to go on", { vote
   for (const machine of machines) await corrupt(stage, machine, "_meta", 0);
   for (const machine of machines) machine.switchOn();
 });
+
+directed("a second repair of an only copy announces its loss, too", { voters: 3 }, async (stage) => {
+  const { app, operator, scene } = stage;
+  app.feed("s", { count: 10, replicationFactor: 1, ...large });
+  await Promise.all(scene.loops);
+  const { stream } = await app.client.services.streams.getStream({ name: "s" });
+  const machine = scene.cluster.machineOf(stream?.replicas?.leader ?? "");
+  for (let repairs = 0; repairs < 2; repairs++) {
+    await corrupt(stage, machine, "s", 0.6);
+    await operator.commands.repair(machine);
+  }
+  machine.switchOn();
+});

@@ -43,5 +43,6 @@ test("a failure tells its story, and shrinks to the step that causes it", { time
   const failed = await nodeSimulation.run(seed, { nodes: 1, script: [0, 1, 2] });
   const { script, failure } = await shortened(nodeSimulation, failed, { nodes: 1 });
   assert.deepEqual(script, [2]);
-  assert.match(`${failure?.message}`, /^a planted fault\n.*workloads: \n *[\d.]+ s {2}connections of a are reset$/);
+  assert.match(`${(await nodeSimulation.run(seed, { nodes: 1, script: [3] })).failure?.message}`, /has no step 3/);
+  assert.match(`${failure?.message}`, /^a planted fault\n.*workloads: none\n *[\d.]+ s {2}connections of a are reset$/);
 });

@@ -21,7 +21,11 @@ interface Target {
 export const faults = {
   kill: (target) => outage(target, "is killed", (machine) => machine.kill()),
   killInTurn: (target) => outage(target, "is killed at its next write", (machine) => machine.killAtWrite()),
-  powerCut: (target) => outage(target, "loses power", (machine) => machine.cutPower()),
+  async powerCut(target) {
+    // An acknowledgement that precedes its sync does harm for only a moment.
+    if (target.random.chance(0.5)) await target.victim.nextWrite();
+    await outage(target, "loses power", (machine) => machine.cutPower());
+  },
   stop: (target) => outage(target, "is stopped", (machine) => void machine.stop()),
 
   async pause({ victim, lasts }) {

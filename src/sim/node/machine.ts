@@ -129,6 +129,20 @@ export class Machine {
     this.#site.world.app.after(200, server.end);
   }
 
+  /** Resolves just after the node's next write to a socket, or after two seconds. */
+  nextWrite(): Promise<void> {
+    const { app } = this.#site.world;
+    const process = this.server?.process;
+    return new Promise((resolve) => {
+      app.after(2_000, resolve);
+      if (process === undefined || process.beforeWrite) return;
+      process.beforeWrite = () => {
+        process.beforeWrite = undefined;
+        app.post(resolve);
+      };
+    });
+  }
+
   cutPower(): void {
     for (const { end } of this.#processes) end();
     this.disk.powerCut();

@@ -38,7 +38,9 @@ export async function runPlan(
 ): Promise<void> {
   const { shape, hasFewReplicas } = plan;
   const size = shape.isStandalone ? "a standalone node" : `voters: ${shape.voters}, observers: ${shape.observers}`;
-  world.tell(`${size}${hasFewReplicas ? ", few replicas" : ""}; workloads: ${[...workloads.keys()].join(", ")}`);
+  world.tell(
+    `${size}${hasFewReplicas ? ", few replicas" : ""}; workloads: ${[...workloads.keys()].join(", ") || "none"}`,
+  );
   const options = Object.assign({}, ...[...workloads.values()].map(({ options }) => options));
   const provoked = kept.includes(provocations) ? plan.provoked : [];
   const { scene, operator, finish } = await openStage(world, { ...plan, provoked }, options);

@@ -36,6 +36,11 @@ export const nodeSimulation: Simulation<NodeScript> = {
   async run(seed, { nodes, profile, script: given, trace }) {
     const plan = profile ? drawFaultPlan(seed, profile, nodes) : drawPlan(seed, [...workloads.keys()], nodes);
     const script = given ?? [...plan.workloads, provocations, ...numbersTo(plan.steps.length)];
+    const unknown = script.find((part) => typeof part === "number" && part >= plan.steps.length);
+    if (unknown !== undefined) {
+      const failure = new Error(`its plan has no step ${unknown}. Check --nodes and --profile, and the commit`);
+      return { seed, script, failure, tally: new Map() };
+    }
     const chosen = new Map([...workloads].filter(([name]) => script.includes(name)));
     const world = new World(seed, trace);
     await simulate(world, () => runPlan(world, plan, chosen, script));

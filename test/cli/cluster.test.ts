@@ -1,6 +1,8 @@
 /** `tailrace cluster` against nodes of a fake cluster, and against a real standalone node. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
+import * as http2 from "node:http2";
+import type { AddressInfo } from "node:net";
 import * as path from "node:path";
 import { after, before, describe, test } from "node:test";
 import { TailraceError } from "../../src/model/errors.ts";
@@ -393,6 +395,29 @@ test("status --watch switches to another node when its node goes away", { timeou
     .split("\n")
     .map((line) => JSON.parse(line).leader);
   assert.deepEqual([code, stderr, leaders[0], leaders.at(-1)], [130, "", "a", "b"]);
+});
+
+test("status --watch doesn't wait long for a silent node, nor says to start one that is up", { timeout }, async (t) => {
+  const two = await startTwo();
+  let timeoutMs = Number.NaN;
+  const silent = http2.createServer(({ headers }) => {
+    timeoutMs = Number.parseInt(`${headers["connect-timeout-ms"] ?? headers["grpc-timeout"]}`, 10);
+  });
+  silent.on("sessionError", () => {});
+  await new Promise<void>((resolve) => silent.listen(0, "127.0.0.1", resolve));
+  t.after(() => Promise.all([two.a.close(), two.b.close(), silent.close()]));
+  const b = two.views.a.servers.find(({ id }) => id === "b") ?? assert.fail();
+  const firstUpdate = async (apiUrl: string) => {
+    b.apiUrl = apiUrl;
+    const run = startCli(two.a.url, ["cluster", "status", "--watch"]);
+    await until(() => run.stdoutBytes() > 0);
+    run.kill("SIGINT");
+    return (await run.ended).stdout.toString();
+  };
+  const { port } = silent.address() as AddressInfo;
+  assert.match(await firstUpdate(`http://127.0.0.1:${port}`), /Node b is up, but does not answer at .*took too long/);
+  assert.ok(timeoutMs <= 2_000, `${timeoutMs}`);
+  assert.match(await firstUpdate("http://127.0.0.1:1"), /Node b is up, but .*Set its --advertise-api/);
 });
 
 test("a standalone node is shown as a cluster of one", { timeout }, async () => {

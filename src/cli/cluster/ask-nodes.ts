@@ -27,26 +27,31 @@ const askTimeoutMs = 2000;
 /** A node that gossip reports as alive may be far away. Connecting and asking take up to four round trips. */
 const aliveTimeoutMs = 4 * roundTripMaxMs;
 
-/** Queries all other nodes that `first` lists, and combines the answers. */
-export async function overview(first: StatusResponse): Promise<Overview> {
+/**
+ * Queries all other nodes that `first` lists, and combines the answers.
+ * @param options.isHurried Doesn't wait for nodes that are very far away, so that a vanished one delays it little.
+ */
+export async function overview(first: StatusResponse, { isHurried = false } = {}): Promise<Overview> {
   const others = first.servers.filter(
     ({ isSelf, apiUrl, state }) => !isSelf && URL.canParse(apiUrl) && state !== ServerState.LEFT,
   );
-  const outcomes = await Promise.all(others.map(ask));
+  const outcomes = await Promise.all(others.map((server) => ask(server, isHurried)));
   const responses = outcomes.flatMap((outcome) => ("servers" in outcome ? [outcome] : []));
   const unreached = outcomes.flatMap((outcome) => ("servers" in outcome ? [] : [outcome]));
   return assemble([first, ...responses], unreached);
 }
 
-async function ask({ id, apiUrl: url, state }: Server): Promise<StatusResponse | Unreached> {
-  const timeoutMs = state === ServerState.ALIVE ? aliveTimeoutMs : askTimeoutMs;
+async function ask({ id, apiUrl: url, state }: Server, isHurried: boolean): Promise<StatusResponse | Unreached> {
+  const timeoutMs = state === ServerState.ALIVE && !isHurried ? aliveTimeoutMs : askTimeoutMs;
   try {
     return await withClient(url, (client) => client.cluster.getServers({ namesMax }, { timeoutMs }));
   } catch (error) {
     const why = errorMessageOf(error);
     const problem = tlsProblem(error);
     const isCertificate = problem !== undefined && serverCertificateProblems.includes(problem);
-    const serverHint = error instanceof RequestError && error.todo !== "" ? error.todo : undefined;
+    // The client's hint for an unreachable address is to start the node, but gossip knows better whether it runs.
+    const isExplained = error instanceof RequestError && (error.kind !== "unreachable" || problem !== undefined);
+    const serverHint = isExplained && error.todo !== "" ? error.todo : undefined;
     const hint = isCertificate ? tlsHintOf(problem) : serverHint;
     return { id, url, why, isRefused: isRefused(error), hint };
   }

@@ -36,7 +36,7 @@ export async function watchCluster(addresses: Addresses, text: (seen: Overview) 
         // Asking the other nodes takes seconds while one is down, and the updates would queue up meanwhile.
         for await (const response of latestOf(cluster.watchServers({ namesMax, intervalMs }))) {
           [hasResponded, isReported] = [true, false];
-          last = text(await overview(response));
+          last = text(await overview(response, { isHurried: true }));
           await show(last);
         }
       } catch (error) {

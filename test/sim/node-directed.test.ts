@@ -600,3 +600,18 @@ directed("a second repair of an only copy announces its loss, too", { voters: 3 
   }
   machine.switchOn();
 });
+
+directed("the status leads on if the catalogue turns corrupt on all running voters", { voters: 2 }, async (stage) => {
+  const { operator, scene } = stage;
+  // A rebuilt catalogue begins in a segment.
+  await operator.continueAlone();
+  while (scene.cluster.voters < 2) await operator.cure();
+  for (const machine of scene.cluster.members) {
+    const { node, content } = present(filesOf(machine, 0)[0], "the catalogue has a segment");
+    node.corrupt(150, Uint8Array.of((content[150] ?? 0) ^ 1));
+    operator.damaged.add(machine);
+  }
+  scene.ledger.hasDamage = true;
+  // The scrub finds it.
+  await scene.world.sleep(40_000);
+});

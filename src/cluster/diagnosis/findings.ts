@@ -133,9 +133,9 @@ function quorum(overview: Overview, nowMs: number): Finding[] {
   if (hasLeader(overview)) return unconfirmedLeader(overview);
   const up = voters.length - missingVoters(overview).length;
   const what = `The cluster has no leader, though ${up} of ${voters.length} voters are up`;
-  return [
-    problem(what, "Check again in a few seconds. If this persists, the voters can't reach each other's peer ports"),
-  ];
+  const isDegraded = overview.servers.some(({ isVoter, health }) => isVoter && health === ServerHealth.DEGRADED);
+  const cause = isDegraded ? "see the degraded nodes" : "the voters can't reach each other's peer ports";
+  return [problem(what, `Check again in a few seconds. If this persists, ${cause}`)];
 }
 
 /** A node that fetches from a follower reports neither a leader nor the lack of one, so the voters must tell. */

@@ -169,6 +169,12 @@ export class Operator {
       }
       if (await this.#replaceOrRepair(machine, hasLeader)) return true;
     }
+    const [, toRestart] = advice(/^Node (\w+) is degraded.*If this persists, restart the node/) ?? [];
+    if (toRestart && quietMs > 2 * patienceMs) {
+      world.tell(`${toRestart} is restarted`);
+      await cluster.machineOf(toRestart).stop();
+      return true;
+    }
     if (!hasLeader) {
       if (!isMajorityDamaged || quietMs < 3 * patienceMs) return false;
       const said = [

@@ -191,10 +191,14 @@ export function seedsProblem(replicating: Replicating): string | undefined {
   return words && `${words.why}. ${words.todo}`;
 }
 
-/** Says that the catalogue is corrupt or stopped, and what to do. Undefined unless it is. */
+/** Says that the catalogue's log is corrupt, and what to do. The node has loaded it before, so it stays ready. */
+export function catalogueCorruption({ driver }: Replicating): string | undefined {
+  if (driver.options.folder.log(metaGroup)?.corruption === undefined) return undefined;
+  return "its catalogue is corrupt. If this persists, restart the node: it then copies the catalogue, or says how to go on";
+}
+
+/** Says that the catalogue is stopped, and what to do. Undefined unless it is. */
 export function catalogueProblem({ driver }: Replicating): string | undefined {
-  if (driver.options.folder.log(metaGroup)?.corruption !== undefined)
-    return "its catalogue is corrupt. If this persists, restart the node: it then copies the catalogue, or says how to go on";
   const meta = driver.core.group(metaGroup);
   if (meta?.role.kind !== "stopped") return undefined;
   const todo =

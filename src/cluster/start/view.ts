@@ -17,7 +17,7 @@ import { registerClusterMetrics } from "../metrics.ts";
 import { metricsSource } from "../metrics-source.ts";
 import { PeerHealthCache } from "../peer-health.ts";
 import { resumeRepairedStreams } from "./resume-repaired.ts";
-import { catalogueProblem, type Routing, seedsProblem } from "./route.ts";
+import { catalogueCorruption, catalogueProblem, type Routing, seedsProblem } from "./route.ts";
 
 /** The cluster side of a running node. */
 export interface ClusterNode {
@@ -54,7 +54,11 @@ export function serveCluster(routing: Routing, rewindConsumers: RewindConsumers)
     ready: readiness.ready,
     notReadyFor: () => readiness.reason,
     degradedFor: () =>
-      catalogueProblem(routing) ?? routing.streamGuard?.problem ?? repairedProblem() ?? seedsProblem(routing),
+      catalogueProblem(routing) ??
+      catalogueCorruption(routing) ??
+      routing.streamGuard?.problem ??
+      repairedProblem() ??
+      seedsProblem(routing),
     startingFor: () => (readiness.isComparing ? "comparing its streams with those of the other nodes" : undefined),
     elsewhere: () => others.apiUrlNear(options.cluster.region),
     drainLeadership: () => abdication.begin(),

@@ -298,7 +298,7 @@ export interface Group {
   activeAtMs: number;
   /** Since when the replica has had no word from a leader, even through its upstream. Undefined while it has. */
   leaderlessSinceMs: number | undefined;
-  /** Whether the replica has had such word since it was opened. */
+  /** Whether the replica has had such word since it was opened, and since it last stepped down for lack of a majority. */
   wasLed: boolean;
   /** Until this time, something waits for a leader. */
   neededUntilMs: number;

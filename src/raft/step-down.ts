@@ -47,6 +47,7 @@ export function raiseTerm(g: Group, term: number, votedFor: ReplicaId | null, co
 
 /** Becomes a follower in the same term. */
 export function stepDown(g: Group, why: RaftEvent, context: StepContext): void {
+  if (why === "stepped down: no majority follows" || why === "stepped down: a majority left") g.wasLed = false;
   if (g.role.kind !== "leader") return;
   endLeadership(g, g.role, why, context);
   g.role = { kind: "follower", upstream: undefined, campaignAtMs: context.nowMs + electionTimeout(context) };

@@ -615,3 +615,18 @@ directed("the status leads on if the catalogue turns corrupt on all running vote
   // The scrub finds it.
   await scene.world.sleep(40_000);
 });
+
+directed("the status reports at once that the leader has lost its majority", { voters: 3 }, async (stage) => {
+  const { operator, scene } = stage;
+  const { cluster, world } = scene;
+  const leader = cluster.machineOf((await operator.cure()).cluster.leader);
+  const others = [...cluster.members].filter((machine) => machine !== leader);
+  const restarts = others.map((machine) => machine.beginOutage());
+  for (const machine of others) machine.cutPower();
+  const ask = async () =>
+    (await cluster.through(leader.url, ({ services }) => services.cluster.getServers({}))).cluster;
+  let seen = await ask();
+  for (; seen?.leader !== ""; seen = await ask()) await world.sleep(50);
+  assert.ok(seen.leaderlessStreams.some(({ name }) => name === "_meta"));
+  for (const restart of restarts) restart();
+});

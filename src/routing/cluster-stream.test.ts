@@ -72,7 +72,7 @@ function streamOf(
   if (group.replica) log.attach(group.replica);
   const context = routeContext(peers, holders);
   const local = new LocalStream(log);
-  return { stream: new ClusterStream({ context, local, views: new WeakMap(), requester }), log };
+  return { stream: new ClusterStream({ context, local, views: new WeakMap(), requester }), log, context };
 }
 
 const readFrom = (startOffset: number) => ({ startOffset, maxBytes: 1, controlBatches: false });
@@ -162,6 +162,30 @@ test("a linearizable read detects a deleted stream at once if the leader no long
     },
   });
   await assertRejectsWith(stream.confirm(), { reason: "stream_replaced", facts: { streamId: 9 } });
+});
+
+describe("the deletion of a stream ends at once the wait of", () => {
+  const waits: Record<string, (stream: ClusterStream, group: ScriptedGroup) => Promise<unknown>> = {
+    "a linearizable read for a leader": (stream) => stream.confirm(),
+    "an append for a leader": (stream) => stream.append(payloadOf("0")),
+    "a linearizable read for confirmed batches"(stream, group) {
+      group.follow("a");
+      return stream.confirm();
+    },
+  };
+  for (const [what, begin] of Object.entries(waits)) {
+    for (const routing of what.endsWith("leader") ? (["pass_on", "refuse"] as const) : (["pass_on"] as const)) {
+      test(`${what} (${routing})`, async () => {
+        const group = new ScriptedGroup();
+        const { stream, log, context } = streamOf(group, { confirm: async () => 6 }, [], { address: "", routing });
+        const request = begin(stream, group);
+        await new Promise((resolve) => setImmediate(resolve));
+        void log.end();
+        await assertRejectsWith(request, { reason: "stream_not_found", facts: { fate: "nothing_written" } });
+        assert.ok(context.clock.monotonicMs() < 100);
+      });
+    }
+  }
 });
 
 test("a stream with a closed log is not reported as replaced by itself while the catalogue still has it", async () => {

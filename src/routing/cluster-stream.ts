@@ -61,7 +61,7 @@ import {
 } from "./rejections.ts";
 import { RemoteView } from "./remote-view.ts";
 import type { ForwardedRequest, LeaderRequest, ServedStream, StreamRequest } from "./served-stream.ts";
-import type { Events } from "./waits.ts";
+import { anyOf } from "./waits.ts";
 
 export interface ClusterStreamOptions {
   readonly context: RouteContext;
@@ -433,7 +433,7 @@ export class ClusterStream implements ServedStream {
   /** Waits until this node has committed all batches below `index`. Returns false if the log moves to another node. */
   async #untilCommitted(replica: Replica, index: number, label: RequestLabel): Promise<boolean> {
     const { clock, limits } = this.#context;
-    const isOver = () => replica.commit.index >= index || this.#local.log.replica !== replica;
+    const isOver = () => replica.commit.index >= index || this.#local.log.replica !== replica || this.#local.deleted;
     if (!isOver()) {
       const maxMs = withinDeadline(this.#requester, limits.leaderMaxWaitMs);
       await new Promise<void>((resolve, reject) => {
@@ -534,9 +534,7 @@ export class ClusterStream implements ServedStream {
   async #awaitElection(): Promise<boolean> {
     const { replica } = this.#local.log;
     if (!replica?.status.isOnDemand || replica.status.leadership.kind !== "unknown") return false;
-    const hasLeader = () => replica.status.leadership.kind !== "unknown";
-    const maxMs = withinDeadline(this.#requester, wakeMaxWaitMs);
-    await this.#context.waits.until(hasLeader, (listener) => replica.onLeadership(listener), maxMs);
+    await this.#until(replica, () => replica.status.leadership.kind !== "unknown", wakeMaxWaitMs);
     return this.#route.isHere;
   }
 
@@ -551,24 +549,24 @@ export class ClusterStream implements ServedStream {
     replica.seekLeader();
     // Only a voter can get a leader by itself, and a client's own request asks the leader next.
     if (this.#copyState().needsLeader || replica.status.leadership.kind === "observing") return;
-    await this.#untilComplete(replica, wakeMaxWaitMs);
+    await this.#until(replica, () => !replica.isIncomplete, wakeMaxWaitMs);
   }
 
   /** The copy of a new stream needs one round trip to its leader. A read at other nodes would take three. */
   async #awaitNewCopy(replica: Replica): Promise<void> {
     if (this.#requester.routing === "forwarded" || this.#local.log.isCatalogue) return;
     const ageMs = Math.abs(this.#context.clock.nowMicros() - this.createdMicros) / 1000;
-    await this.#untilComplete(replica, newCopyMaxWaitMs - ageMs);
+    await this.#until(replica, () => !replica.isIncomplete, newCopyMaxWaitMs - ageMs);
   }
 
-  #untilComplete(replica: Replica, maxMs: number): Promise<boolean> {
-    const changes: Events = (listener) => {
-      const stops = [replica.onLeadership(listener), replica.onCommit(listener)];
-      return () => {
-        for (const stop of stops) stop();
-      };
-    };
-    return this.#context.waits.until(() => !replica.isIncomplete, changes, withinDeadline(this.#requester, maxMs));
+  /** Waits for a change of the local replica. The wait also ends if the stream is deleted. */
+  #until(replica: Replica, holds: () => boolean, maxMs: number): Promise<boolean> {
+    const changes = anyOf(
+      (listener) => replica.onLeadership(listener),
+      (listener) => this.#local.watch(listener),
+    );
+    const isOver = () => holds() || this.#local.deleted;
+    return this.#context.waits.until(isOver, changes, withinDeadline(this.#requester, maxMs));
   }
 
   /** Serves a request from the corrupt local copy. */

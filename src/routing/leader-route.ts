@@ -5,7 +5,7 @@
  * - The leader is found through the local replica, through the hint in another node's error, or by trying the nodes
  *   that hold the stream. If this node has no voting replica, it caches the node that last responded, and relies on
  *   gossip to learn when that node is down. While that node is silent, it asks the others for a successor.
- * - Every wait ends when there is a new leader, the time limit passes, or this node stops.
+ * - Every wait ends when there is a new leader, the time limit passes, the stream is deleted, or this node stops.
  * @module
  */
 
@@ -39,7 +39,7 @@ import {
   outcomeUnknown,
   type RequestLabel,
 } from "./rejections.ts";
-import type { Events, Waits } from "./waits.ts";
+import { anyOf, type Events, type Waits } from "./waits.ts";
 
 /** Shared by the routes of a node. */
 export interface RouteContext {
@@ -70,6 +70,8 @@ export interface RoutedGroup {
   readonly replica: Replica | undefined;
   /** The error for a stream that was deleted. */
   gone(): TailraceError;
+  /** Absent if the caller has no stream at hand. A deleted stream never gets a leader. */
+  readonly stream?: Pick<LocalStream, "deleted" | "watch">;
 }
 
 /** Work for the leader of a group. */
@@ -236,7 +238,7 @@ export class LeaderRoute {
 
   async #hereOnly<T>(work: LeaderWork<T>, waitMaxMs: number): Promise<T> {
     if (waitMaxMs > 0 && !this.isHere) await this.#untilAwake(Math.min(this.#leaderWaitMs, waitMaxMs));
-    if (!this.isHere) throw this.#notLeader(work.label, undefined);
+    if (!this.isHere) throw this.#isGone ? this.#group.gone() : this.#notLeader(work.label, undefined);
     try {
       this.#requester.authorize?.();
       return await this.here(work.here);
@@ -272,7 +274,7 @@ export class LeaderRoute {
           hinted = isStale || this.#isDown(failure.leader) ? undefined : failure.leader;
         }
       }
-      if (isLastAttempt || waits.isEnded) break;
+      if (isLastAttempt || waits.isEnded || this.#isGone) break;
       isLastAttempt = clock.monotonicMs() >= endMs;
       // A node that has vanished may have used up the time, while another one was elected.
       const hasNewLeader = (hinted ?? this.#known() ?? node) !== node;
@@ -281,6 +283,7 @@ export class LeaderRoute {
       // don't know the leader yet.
       if (hinted === undefined || attempt > 0) await this.#backOff(node, attempt);
     }
+    if (this.#isGone) throw mayBeDone ? afterUnknownOutcome(work.label, this.#group.gone()) : this.#group.gone();
     if (mayBeDone) throw outcomeUnknown(work.label);
     // A log with a corrupt control batch can't be opened, so its only replica never leads.
     const why = work.label.isLookup ? undefined : this.#group.replica?.storage.corruption;
@@ -302,10 +305,10 @@ export class LeaderRoute {
     if (this.#hasVotingReplica) {
       const isFirstVoter = attempt === 0 && replica?.isNew && holders(this.#group.id)[0] === peers.self;
       const maxMs = isFirstVoter ? firstElectionMaxMs : askOthersAfterMs;
-      await waits.until(() => likely() !== undefined, this.onLeadership, Math.min(leftMs(), maxMs));
+      await this.#until(() => likely() !== undefined, Math.min(leftMs(), maxMs));
     }
     const known = likely();
-    if (known !== undefined || waits.isEnded) return known;
+    if (known !== undefined || waits.isEnded || this.#isGone) return known;
     const others = otherHolders(this.#context, this.#group.id).filter((node) => node !== this.#expected);
     const alive = others.filter(isAlive);
     const candidates = alive.length > 0 ? alive : others;
@@ -424,7 +427,7 @@ export class LeaderRoute {
   async #backOff(last: string, attempt: number): Promise<void> {
     const pauseMs = Math.min(backoffMinMs * 2 ** attempt, backoffMaxMs);
     const hasNewLeader = () => (this.#known() ?? last) !== last;
-    await this.#context.waits.until(hasNewLeader, this.onLeadership, pauseMs);
+    await this.#until(hasNewLeader, pauseMs);
   }
 
   #notLeader(label: RequestLabel, hinted: string | undefined): TailraceError {
@@ -465,7 +468,17 @@ export class LeaderRoute {
   }
 
   #untilKnown(maxMs: number): Promise<boolean> {
-    return this.#context.waits.until(() => this.#known() !== undefined, this.onLeadership, maxMs);
+    return this.#until(() => this.#known() !== undefined, maxMs);
+  }
+
+  #until(holds: () => boolean, maxMs: number): Promise<boolean> {
+    const { stream } = this.#group;
+    const changes = stream ? anyOf(this.onLeadership, (listener) => stream.watch(listener)) : this.onLeadership;
+    return this.#context.waits.until(() => holds() || this.#isGone, changes, maxMs);
+  }
+
+  get #isGone(): boolean {
+    return this.#group.stream?.deleted === true;
   }
 
   /** The leader that responded last, unless it is down. */
@@ -499,9 +512,11 @@ export class LeaderRoute {
 }
 
 /** The group of a stream as this node knows it. */
-export function groupOf({ id, log }: LocalStream): RoutedGroup {
+export function groupOf(stream: LocalStream): RoutedGroup {
+  const { id, log } = stream;
   return {
     id,
+    stream,
     get replica() {
       return log.replica;
     },

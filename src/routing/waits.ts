@@ -9,6 +9,15 @@ import type { Clock } from "../host/clock.ts";
 /** Subscribes a listener to an event. Returns a function that unsubscribes. */
 export type Events = (listener: () => void) => () => void;
 
+export function anyOf(...all: readonly Events[]): Events {
+  return (listener) => {
+    const stops = all.map((events) => events(listener));
+    return () => {
+      for (const stop of stops) stop();
+    };
+  };
+}
+
 export class Waits {
   readonly #clock: Clock;
   /** In no order. Each append adds an entry, and on Bun a `Set` would keep them all until the next full collection. */

@@ -77,7 +77,8 @@ export class Archiver {
 
   /** Forgets the work and the failures of streams that get no further pass here, such as deleted ones. */
   prune(): void {
-    for (const stream of this.#dueSinceMs.keys()) {
+    // A pass may fail after its stream was forgotten.
+    for (const stream of [...this.#dueSinceMs.keys(), ...this.#failed]) {
       if (stream.isLedElsewhere || !this.isDue(stream, Number.POSITIVE_INFINITY)) this.#forget(stream);
     }
   }

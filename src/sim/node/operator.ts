@@ -92,7 +92,10 @@ export class Operator {
     const [, toRepair] = /stop node (\w+), and run "tailrace repair/.exec(next) ?? [];
     if (toRepair && this.#random.chance(0.7)) return await this.#repair(cluster.machineOf(toRepair));
     const names = /"tailrace cluster recover(.*?) --save-plan/.exec(next)?.[1]?.split(" ").filter(Boolean);
-    if (!names?.every((id) => this.lost.has(id))) return false;
+    // A node that lost a disk in an earlier incident may merely be down now.
+    const isMerelyDown = (machine: Machine) =>
+      preview.downNodeIds.includes(machine.nodeId) && cluster.members.has(machine) && !this.damaged.has(machine);
+    if (!names?.every((id) => this.lost.has(id) && !isMerelyDown(cluster.machineOf(id)))) return false;
     const plan = planOf(preview, named);
     if (plan === undefined) return await this.recover(names);
     this.#scene.provoke();

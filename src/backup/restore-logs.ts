@@ -10,7 +10,7 @@ import type { Store } from "../archive/store.ts";
 import { coldHint } from "../archive/unreadable-error.ts";
 import { present } from "../base/assert.ts";
 import { counted } from "../base/units.ts";
-import { ConsumersSeen } from "../consumer/rewind.ts";
+import { ConsumersSeen, withLostRewinds } from "../consumer/rewind.ts";
 import type { Disk } from "../host/disk.ts";
 import type { OfflineHost } from "../host/host.ts";
 import type { SnapshotLog } from "../log/recovery/new-journal.ts";
@@ -175,7 +175,8 @@ async function restoreLog(context: Context, log: CopiedLog, ends: ReadonlyMap<nu
   if (isDamaged && !isAccepted(context, survey)) throw await rejection(context, survey);
   const part = keptPart(survey, context.part);
   if (part === undefined) return { log: { ...log, pieces: [], archived: undefined }, damaged: survey };
-  const kept = await writePart(context, log, part, ends);
+  const streams = log.name === consumersName ? context.manifest.logs.flatMap(({ id }) => seen.stream(id) ?? []) : [];
+  const kept = await writePart(context, log, part, withLostRewinds(ends, streams, part.end.appendTimeMicros));
   if (kept !== undefined) return isDamaged ? { ...kept, damaged: survey } : kept;
   const why = `its files in ${context.store.name} differ from one read to the next`;
   throw new BackupError(`Cannot restore stream "${log.name}": ${why}. Check their disk, then run the command again.`);

@@ -5,6 +5,7 @@
  */
 import { BatchKind, type StoredBatch } from "../model/batch.ts";
 import type { Stream } from "../stream/types.ts";
+import type { StoredStream } from "../wire/catalogue.ts";
 import { decodeConsumerGroup, encodeConsumerGroup } from "../wire/consumer-group.ts";
 import { decodeCursor, encodeCursor } from "../wire/cursor.ts";
 import { decodeKeyedRecords, encodeKeyedRecords } from "../wire/keyed-records.ts";
@@ -33,6 +34,20 @@ export async function rewindStored(consumers: ConsumerLog, log: Stream, ends: Ne
   for (let at = 0; at < keys.length; at += rewindsMax) {
     await Promise.all(keys.slice(at, at + rewindsMax).map((key) => consumers.transact(log, rewind(key))));
   }
+}
+
+/**
+ * A shortened `_consumers` may have lost earlier rewinds. Adds the branches that they were for.
+ * @param keptMicros The time of its last kept batch.
+ */
+export function withLostRewinds(ends: NewEnds, streams: Iterable<StoredStream>, keptMicros: number): NewEnds {
+  const lowest = new Map(ends);
+  for (const { id, branches = [] } of streams) {
+    for (const { offset, micros } of branches) {
+      if (micros >= keptMicros) lowest.set(id, Math.min(offset, lowest.get(id) ?? offset));
+    }
+  }
+  return lowest;
 }
 
 /** Rewinds without a node. */

@@ -1,6 +1,7 @@
 /** Faults that random runs of the whole node have found. Each test takes the steps that matter. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { keyOf } from "../../src/archive/pieces.ts";
 import { createBackup } from "../../src/backup/create-backup.ts";
 import { Hold } from "../../src/backup/hold.ts";
 import { LogSource } from "../../src/backup/log-source.ts";
@@ -51,6 +52,21 @@ async function corrupt({ operator, scene }: Stage, machine: Machine, name: strin
   scene.ledger.hasDamage = true;
 }
 
+async function backUp({ app, scene }: Stage, source = new LogSource(app.client.services, () => {})) {
+  const store = scene.cluster.archive.clientOf(scene.world.app);
+  const context = { source, store, notify() {}, tally: { bytes: 0, add() {} }, replaced: new Set<string>() };
+  const { manifest } = await createBackup(context, undefined, (_, name) => new Hold(store, name, scene.quiet));
+  scene.ledger.backups.set(manifest.name, 0);
+  return manifest;
+}
+
+async function restore({ operator }: Stage, machine: Machine): Promise<void> {
+  await machine.switchOff();
+  machine.insertDisk();
+  await operator.continueAlone();
+  await operator.cure();
+}
+
 for (const [what, share] of [
   ["emptied", 0],
   ["shortened", 0.5],
@@ -68,8 +84,7 @@ for (const [what, share] of [
 
 directed("a backup doesn't combine a cursor from before a repair with records from after it", {}, async (stage) => {
   const { app, operator, scene } = stage;
-  const { cluster, ledger, world } = scene;
-  const machine = cluster.machineOf("a");
+  const machine = scene.cluster.machineOf("a");
   const stream = app.client.stream("s", { codec: text });
   const fill = async () => {
     for (let count = 0; count < 10; count++) await stream.append(".".repeat(20_000));
@@ -90,18 +105,67 @@ directed("a backup doesn't combine a cursor from before a repair with records fr
     machine.switchOn();
     await fill();
   };
-  const store = cluster.archive.clientOf(world.app);
-  const source = new Interrupted(app.client.services, () => {});
-  const context = { source, store, notify() {}, tally: { bytes: 0, add() {} }, replaced: new Set<string>() };
-  const { manifest } = await createBackup(context, undefined, (_, name) => new Hold(store, name, scene.quiet));
-  ledger.backups.set(manifest.name, 0);
-  await machine.switchOff();
-  machine.insertDisk();
-  await operator.continueAlone();
-  await operator.cure();
+  await backUp(stage, new Interrupted(app.client.services, () => {}));
+  await restore(stage, machine);
   const cursor = await app.client.services.consumers.getCursor({ stream: "s", cursor: "reader" });
   assert.deepEqual([cursor.cursor?.offset, (await stream.describe())?.nextOffset], [5n, 15]);
 });
+
+for (const command of ["restore", "repair"]) {
+  directed(`a ${command} that shortens _consumers repeats the rewind of an earlier repair`, {}, async (stage) => {
+    const { app, operator, scene } = stage;
+    const machine = scene.cluster.machineOf("a");
+    const stream = app.client.stream("s", { codec: text });
+    const fill = async () => {
+      for (let count = 0; count < 10; count++) await stream.append(".".repeat(20_000));
+    };
+    const repair = async () => {
+      await operator.commands.repair(machine);
+      machine.switchOn();
+      await operator.cure();
+    };
+    await fill();
+    await stream.cursor("reader").commit(10);
+    for (let count = 0; count < 20; count++) await stream.cursor(`other-${count}`).commit(1);
+    await corrupt(stage, machine, "s", 0.55);
+    await repair();
+    await fill();
+    if (command === "restore") {
+      const { logs } = await backUp(stage);
+      const piece = present(logs.find(({ name }) => name === "_consumers")?.pieces[0], "the backup has the stream");
+      const { bytes } = present(scene.cluster.archive.objects.get(keyOf(piece)), "the store has the piece");
+      bytes.fill(0, Math.floor(0.5 * bytes.length));
+      await restore(stage, machine);
+    } else {
+      await corrupt(stage, machine, "_consumers", 0.5);
+      await repair();
+    }
+    const { cursor } = await app.client.services.consumers.getCursor({ stream: "s", cursor: "reader" });
+    assert.equal(cursor?.offset, 5n);
+  });
+}
+
+directed(
+  "a node forgets an upload that fails after the stream has got another leader",
+  { voters: 3, options: { archive } },
+  async ({ app, operator, scene }) => {
+    const { cluster, world } = scene;
+    app.feed("s", { count: 10, localRetentionAgeMs: 1_000, ...large });
+    let isHanging = false;
+    cluster.archive.steer = ({ method, key }) => {
+      if (isHanging || method !== "PUT" || !/^archive\/\d+\//.test(key)) return undefined;
+      isHanging = true;
+      return "hangs";
+    };
+    while (!isHanging) await world.sleep(100);
+    const { stream } = await app.client.services.streams.getStream({ name: "s" });
+    const to = stream?.replicas?.leader === "a" ? "b" : "a";
+    await app.client.services.cluster.transferLeadership({ what: { case: "stream", value: "s" }, to });
+    await operator.cure();
+    await world.sleep(31_000);
+    assert.deepEqual(findingsOf(present(await operator.commands.status(), "a node answers"), 0), []);
+  },
+);
 
 directed("the status is never clean while a stream's only copy is lost", { voters: 3 }, async (stage) => {
   const { app, operator, scene } = stage;

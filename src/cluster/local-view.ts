@@ -282,6 +282,12 @@ export class LocalView extends ClusterAdmin implements ClusterView {
   /** The lag that no other node can report, because none expects a fetch from this node. */
   #ownLag(stored: readonly StoredStream[], { role }: Member): ServerLag | undefined {
     const { driver, sweep, clock } = this.#options;
+    const meta = driver.core.group(metaGroup);
+    // The leader needs a few seconds to miss the voter on this node's earlier disk, which may have been its majority.
+    if (role === "voter" && meta && isLed(meta) && !meta.log.voters.includes(meta.self)) {
+      const isReplacing = nodesOf(meta.log.voters).includes(driver.options.node);
+      if (isReplacing) return { stream: metaName, reason: "catching_up", streams: 1 };
+    }
     if (driver.dormancy.isAllowed) {
       const behind = stored.filter((stream) => sweep.lacks(stream));
       return behind[0] && { stream: behind[0].creation.name, reason: "catching_up", streams: behind.length };

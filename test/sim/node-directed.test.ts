@@ -694,3 +694,18 @@ directed("the status reports at once that the leader has lost its majority", { v
   assert.ok(seen.leaderlessStreams.some(({ name }) => name === "_meta"));
   for (const restart of restarts) restart();
 });
+
+directed("the status is never clean after a majority has restarted on empty disks", { voters: 3 }, async (stage) => {
+  const { operator, scene } = stage;
+  const { cluster, world } = scene;
+  const { leader } = (await operator.cure()).cluster;
+  for (const machine of cluster.running.filter(({ nodeId }) => nodeId !== leader)) {
+    machine.cutPower();
+    operator.wipe(machine);
+    machine.switchOn();
+  }
+  for (const endMs = world.nowMs + 4_000; world.nowMs < endMs; await world.sleep(50)) {
+    const overview = present(await operator.commands.status(), "a node answers");
+    assert.notDeepEqual(findingsOf(overview, world.app.nowMicros() / 1000), []);
+  }
+});

@@ -59,12 +59,13 @@ function storedCopy(driver: RaftDriver, log: GroupLog, stream: StoredStream | un
   // A sole voter is never replaced, so it counts with its whole log. Otherwise a blank copy would seem the best.
   if (!isDormant && !isSoleVoter && corruption !== undefined) return stream && corruptCopy(driver, log, voters, stream);
   const isEmpty = !isDormant && index <= 1;
-  if (isEmpty && generation === 0 && corruption === undefined) return undefined;
+  const chosen = stream?.soleVoter?.replica === replica ? stream.soleVoter : undefined;
+  // A chosen copy is reported even if it is blank. Otherwise the recovery would choose a second one.
+  if (isEmpty && !chosen && generation === 0 && corruption === undefined) return undefined;
   const isLed = isDormant && voters.length === 1 && isSoleVoter;
   // The log grows while it is closed to become the sole voter. That must not void the recovery's decision.
-  const chosen = stream?.soleVoter;
-  const ownEnd = isEmpty ? 0 : index;
-  const endIndex = !added && chosen?.replica === replica ? chosen.endIndex : ownEnd;
+  const ownEnd = isEmpty && chosen?.endIndex !== index ? 0 : index;
+  const endIndex = chosen && !added ? chosen.endIndex : ownEnd;
   return { group, replica, voters, term, endIndex, endOffset, isLed };
 }
 

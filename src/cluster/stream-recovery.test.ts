@@ -221,6 +221,26 @@ describe("a survey", () => {
     assert.ok(steps.includes("2 continues on c/0c/0 at 11"), `${steps}`);
   });
 
+  test("chooses no second copy while the chosen node doesn't know of the decision", async () => {
+    const { context, recover, nodes, state, steps } = clusterWith();
+    nodes.b.copies = nodes.c.copies.map((copy) => ({ ...copy, replica: "b/0b/0", endIndex: 5 }));
+    const { meta } = context.streams;
+    const { append } = meta;
+    meta.append = (change) => {
+      if (change.kind === "branched") {
+        // The catalogue grows beyond what the nodes have applied, and c restarts with a log that it doesn't list.
+        state.streams = [...state.streams.slice(0, 2), streamEntry(9, "later", lostVoters, [])];
+        nodes.c.copies = [];
+      }
+      return append(change);
+    };
+    await recover(planOf({ id: 1 }, { id: 2, stream: "s2" }));
+    assert.deepEqual(
+      steps.filter((step) => step.startsWith("2 continues")),
+      [],
+    );
+  });
+
   test("decides nothing while a node that took part is silent", async () => {
     const { recover, nodes, state, steps } = clusterWith();
     Object.assign(nodes.e, {

@@ -94,8 +94,10 @@ async function firstScan(recovery: Recovery): Promise<Scan> {
   return found;
 }
 
-async function scan({ context, named, history, catalogueEnd }: Recovery, absent: readonly NodeId[]): Promise<Scan> {
-  const surveyed = await survey(context, { named, absent, catalogueEnd });
+/** @param decidedEnd The index of the catalogue after the last decision. A node must know whether it was chosen. */
+async function scan(recovery: Recovery, absent: readonly NodeId[], decidedEnd = recovery.catalogueEnd): Promise<Scan> {
+  const { context, named, history, catalogueEnd } = recovery;
+  const surveyed = await survey(context, { named, absent, catalogueEnd: decidedEnd });
   const { catalogue } = context.streams;
   const { lostDisks } = catalogue.facts.chosen;
   const losses = findLosses({
@@ -165,9 +167,10 @@ async function resumeStreams(recovery: Recovery, first: Scan, planned: readonly 
   const losses = new Map(first.lost.map((loss) => [loss.stream.id, loss]));
   let open = new Set(losses.keys());
   let obstacle: Error | undefined;
+  let decidedEnd = recovery.catalogueEnd;
   await context.until(async () => {
     // rule survey-after-exclusion: until then, the old majority of a stream could still commit
-    const { late, silent, lost, resumed } = await scan(recovery, first.silent);
+    const { late, silent, lost, resumed } = await scan(recovery, first.silent, decidedEnd);
     // rule missed-answer-decides-nothing: the node's copies would count as lost
     if (late.length > 0 || silent.some((node) => !first.silent.includes(node))) return false;
     checkLeads(recovery);
@@ -180,6 +183,7 @@ async function resumeStreams(recovery: Recovery, first: Scan, planned: readonly 
     const excess = new Set(beyondPlan(planned, lossesOf(lost)).map(({ id }) => id));
     const allowed = lost.filter(({ stream }) => !excess.has(stream.id));
     obstacle = await resume(context, allowed);
+    if (allowed.some(({ isPending }) => !isPending)) decidedEnd = context.streams.catalogue.end;
     await completeDecisions(context, resumed);
     const needsOperator = (loss: LostMajority) =>
       loss.missing.length > 0 || nodeToRepair(loss) !== undefined || (excess.has(loss.stream.id) && !loss.isPending);

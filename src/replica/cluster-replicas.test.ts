@@ -165,6 +165,22 @@ describe("ClusterReplicas", () => {
     driver.stop();
   });
 
+  test("a recovery sees its chosen copy while that is resuming, even a blank one", async () => {
+    const { logs, driver, stream } = await logsOf(() => ({}));
+    const replica = `${driver.options.node}/${driver.options.disk}/0`;
+    const chosen = { ...stream, soleVoter: { replica, endIndex: 1, number: 1 } };
+    assert.ok(logs.open(stream, idleMachine));
+    await until(() => driver.core.group(group) !== undefined);
+    const forcing = logs.forceSoleVoter(chosen);
+    const { copies } = localCopies(driver, { stream: () => chosen }, ["1"]);
+    await forcing;
+    assert.deepEqual(
+      copies.map((copy) => [copy.replica, copy.endIndex]),
+      [[replica, 1]],
+    );
+    driver.stop();
+  });
+
   test("a log found corrupt at startup is rebuilt if other nodes have it, and takes no part until then", async () => {
     for (const { nodes, others, lost } of [
       { nodes: ["1", "2"], others: [second], lost: 1 },

@@ -13,6 +13,7 @@ import { makeHosts, whyNoCuts } from "../cluster/support/hosts.ts";
 import { getSecurely, TestAuthority } from "../support/certificates.ts";
 import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { eventually } from "../support/eventually.ts";
 import { variantsOf } from "../support/long.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";
@@ -105,8 +106,11 @@ describe("a node without a certificate, behind trusted proxies", () => {
     // The network of the hosts gives this process an address beyond loopback.
     const hosts = await makeHosts();
     t.after(() => hosts.close());
-    const own = Object.values(os.networkInterfaces()).flatMap((found) => found ?? []);
-    const { address } = own.find(({ family, internal }) => family === "IPv4" && !internal) ?? assert.fail("no address");
+    // A link is listed only once the kernel has noticed its carrier, which may take a second.
+    const { address } = await eventually(() => {
+      const own = Object.values(os.networkInterfaces()).flatMap((found) => found ?? []);
+      return own.find(({ family, internal }) => family === "IPv4" && !internal) ?? assert.fail("no address");
+    });
     const start = async (proxies: string) => {
       const args = ["--listen", `${address}:0`, "--insecure-no-authentication", "--trusted-proxies", proxies];
       return await startNode({ data: path.join(folder, `plain-${proxies}`), args });

@@ -178,6 +178,14 @@ export class Operator {
       await cluster.machineOf(toRestart).stop();
       return true;
     }
+    const [, ofOldCluster] = advice(/If this node was repaired or restored, stop (\w+)/) ?? [];
+    if (ofOldCluster && ledger.catalogueLosses > 0 && waitedMs > patienceMs) {
+      const machine = cluster.machineOf(ofOldCluster);
+      await machine.switchOff();
+      this.wipe(machine);
+      machine.switchOn();
+      return true;
+    }
     if (!hasLeader) {
       if (!isMajorityDamaged || quietMs < 3 * patienceMs) return false;
       const said = [

@@ -6,10 +6,8 @@
 
 import { create } from "@bufbuild/protobuf";
 import { Code } from "@connectrpc/connect";
-import { toCloseReason } from "../../wire/close-reason.ts";
 import { ErrorDetailSchema, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { Form, type TailEnd, TailEndReason, type TailResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
-import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import type { TailraceClient } from "../common/client.ts";
 import {
   hasTooManyOpen,
@@ -20,7 +18,6 @@ import {
   stalenessOf,
   toRequestError,
 } from "../common/errors.ts";
-import { toPosition } from "../common/position.ts";
 import { backoffMs, lastTryMs, patientTriesMax, pause, progressListeners, Watchdog } from "../common/retry.ts";
 import {
   atOffset,
@@ -29,9 +26,9 @@ import {
   mustCheck,
   type ReadPart,
   readParts,
-  recordsOf,
   type StartPosition,
 } from "./reader.ts";
+import { advance, type TailPosition } from "./tail-position.ts";
 
 /** The `Freshness` options apply to the first read request of each connection. */
 export interface FollowOptions extends Freshness {
@@ -65,14 +62,6 @@ export interface FollowOptions extends Freshness {
   readonly tail?:
     | ((position: TailPosition, signal: AbortSignal, onProgress: () => void) => AsyncIterable<TailResponse>)
     | undefined;
-}
-
-/** Where a tail starts in one stream. */
-export interface TailPosition {
-  readonly stream: string;
-  readonly streamId: bigint;
-  readonly next: number;
-  readonly previousDigest: Uint8Array | undefined;
 }
 
 interface FollowPosition extends Freshness {
@@ -174,7 +163,7 @@ async function* partsOfConnection(
   let next = 0;
   let streamId = 0n;
   let isClosed = false;
-  const advance = ({ nextOffset, digest }: ReadPart) => {
+  const continueAfter = ({ nextOffset, digest }: ReadPart) => {
     position.start = atOffset(nextOffset);
     position.previousDigest = digest;
   };
@@ -183,7 +172,7 @@ async function* partsOfConnection(
     streamId = part.streamId;
     isClosed = part.isClosed === true;
     position.streamId = streamId;
-    advance(part);
+    continueAfter(part);
     yield part;
   }
   if (signal.aborted) return;
@@ -192,7 +181,7 @@ async function* partsOfConnection(
   const { previousDigest } = position;
   const from = { stream, next, streamId, previousDigest };
   for await (const part of tailParts(client, tail, from, signal, { onStaleness, checkedAbove })) {
-    advance(part);
+    continueAfter(part);
     yield part;
   }
 }
@@ -216,32 +205,31 @@ async function* tailParts(
   { onStaleness, checkedAbove }: Pick<FollowOptions, "onStaleness" | "checkedAbove">,
 ): AsyncGenerator<ReadPart, void> {
   const { stream, streamId } = from;
-  let { next, previousDigest: digest } = from;
+  // A shared tail keeps `from`.
+  const position = { ...from };
   const watchdog = new Watchdog(callerSignal);
   try {
     for await (const { frame } of tail(from, watchdog.signal, watchdog.extend)) {
       watchdog.reset();
-      if (frame.case === "end" && frame.value.reason === TailEndReason.CLOSED) {
-        const closeReason = toCloseReason(frame.value.closeReason);
-        watchdog.rest();
-        yield { batches: [], streamId, startOffset: next, nextOffset: next, digest, isClosed: true, closeReason };
-        return;
-      }
-      if (frame.case === "end") throw endOf(stream, frame.value);
+      if (frame.case === "end" && frame.value.reason !== TailEndReason.CLOSED) throw endOf(stream, frame.value);
       // Each call begins with a heartbeat, and a shared tail may begin a new call at any time.
-      if (frame.case === "heartbeat" && mustCheck({ checkedAbove }, next, frame.value)) {
+      if (frame.case === "heartbeat" && mustCheck({ checkedAbove }, position.next, frame.value)) {
         watchdog.rest();
-        await checkByReading(client, { stream, streamId, signal: callerSignal }, next, digest);
+        await checkByReading(
+          client,
+          { stream, streamId, signal: callerSignal },
+          position.next,
+          position.previousDigest,
+        );
         watchdog.reset();
       }
       if (frame.case === "heartbeat") onStaleness?.(stalenessOf(frame.value));
-      if (frame.case !== "batch") continue;
-      const part = partOf(frame.value, next, streamId);
-      next = part.nextOffset;
-      digest = part.digest;
+      const part = advance(position, frame);
+      if (part === undefined) continue;
       // Suspend the watchdog, because the caller may take arbitrarily long to process the part.
       watchdog.rest();
       yield part;
+      if (part.isClosed) return;
       watchdog.reset();
     }
     throw new RequestError("lost", Code.Unavailable, "the tail ended early");
@@ -250,17 +238,6 @@ async function* tailParts(
   } finally {
     watchdog.end();
   }
-}
-
-/** Converts a batch from a tail to a part. The batch must begin at `next`, where the previous part ended. */
-export function partOf(batch: Batch, next: number, streamId: bigint): ReadPart {
-  const startOffset = toPosition(batch.startOffset, "start_offset") + batch.skip;
-  if (startOffset !== next) {
-    const message = `the node sent records from offset ${startOffset} instead of ${next}`;
-    throw new RequestError("refused", Code.Internal, message);
-  }
-  const digest = new Uint8Array(batch.digest);
-  return { batches: [batch], streamId, startOffset, nextOffset: startOffset + recordsOf(batch), digest };
 }
 
 /** Converts an end frame to an error. */

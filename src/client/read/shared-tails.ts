@@ -13,9 +13,10 @@ import type { TailraceClient } from "../common/client.ts";
 import { toRequestError } from "../common/errors.ts";
 import { pause } from "../common/retry.ts";
 import type { Tokens } from "../transport/tokens.ts";
-import { openTail, type TailPosition } from "./follower.ts";
+import { openTail } from "./follower.ts";
 import { recordsOf } from "./reader.ts";
 import { TailPacker } from "./tail-packer.ts";
+import type { TailPosition } from "./tail-position.ts";
 
 interface Reader {
   /** The position after `frames`. */

@@ -10,7 +10,6 @@ import { create } from "@bufbuild/protobuf";
 import { Code } from "@connectrpc/connect";
 import { Waker } from "../../base/waker.ts";
 import type { CloseReason } from "../../model/close-reason.ts";
-import { toCloseReason } from "../../wire/close-reason.ts";
 import { Form, PositionSchema, TailEndReason, type TailResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { fromPosition } from "../../wire/position.ts";
 import type { TailraceClient } from "../common/client.ts";
@@ -26,22 +25,16 @@ import {
 } from "../common/errors.ts";
 import { toPosition } from "../common/position.ts";
 import { backoffMs, pause, progressListeners, silenceMaxMs, Watchdog } from "../common/retry.ts";
-import { partOf } from "./follower.ts";
-import { atOffset, noDigest, type ReadPart, type StartPosition } from "./reader.ts";
+import { atOffset, noDigest, type ReadPart } from "./reader.ts";
 import { TailPacker } from "./tail-packer.ts";
+import { advance, type TailPosition } from "./tail-position.ts";
 
 export interface PartOfStream extends ReadPart {
   readonly stream: string;
 }
 
 /** The follower's position in one stream. */
-export interface StreamPosition {
-  readonly stream: string;
-  readonly streamId: bigint;
-  next: number;
-  /** Takes the place of `next` until a node has resolved it to an offset. */
-  start?: StartPosition | undefined;
-  /** The digest of `next`. Empty until it is known. */
+export interface StreamPosition extends TailPosition {
   previousDigest: Uint8Array;
   /** Whether the stream has changed since a node last checked the position. */
   isUnchecked: boolean;
@@ -338,20 +331,13 @@ export class TailSet {
     position.isUnchecked = false;
     if (frame.case === "end" && frame.value.reason === TailEndReason.DELETED) this.#drop(position, "deleted");
     else position.problem = undefined;
-    if (frame.case === "end" && frame.value.reason === TailEndReason.CLOSED) {
+    if (frame.case === "heartbeat") this.#options.onStaleness(position.stream, stalenessOf(frame.value));
+    const part = advance(position, frame);
+    if (part === undefined) return undefined;
+    if (part.closeReason) {
       position.hasEnded = true;
-      return reportClose(position, toCloseReason(frame.value.closeReason));
+      return reportClose(position, part.closeReason);
     }
-    if (frame.case === "heartbeat") {
-      this.#options.onStaleness(position.stream, stalenessOf(frame.value));
-      if (position.start) position.next = toPosition(frame.value.nextOffset, "next_offset");
-      position.start = undefined;
-      position.previousDigest = frame.value.digest?.slice() ?? position.previousDigest;
-    }
-    if (frame.case !== "batch") return undefined;
-    const part = partOf(frame.value, position.next, position.streamId);
-    position.next = part.nextOffset;
-    position.previousDigest = part.digest ?? noDigest;
     position.activeAtMs = Date.now();
     position.isCloseReported = false;
     return { ...part, stream: position.stream };

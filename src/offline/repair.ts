@@ -71,6 +71,7 @@ const startHint = 'Next: start the node, and run "tailrace cluster status"';
 const growHint =
   "Next: stop all other nodes, and move their data folders away, even those that were restarted empty: they belong to the old cluster. " +
   'Start this node, then the others with empty folders, and run "tailrace cluster status"';
+const newIdHint = "cluster: its id was lost. If it has other nodes, stop them, and start them with empty folders";
 
 export type Print = (lines: readonly string[]) => Promise<void>;
 
@@ -111,7 +112,9 @@ export async function repairOn(host: OfflineHost, folder: string, options: Repai
     return;
   }
   const kept = quarantines.map((name) => `${folder}/${name}`).join(" and ");
+  const catalogue = step.kind === "prepared" ? step.plan.catalogue : undefined;
   await print([
+    ...(catalogue && !catalogue.clusterId && !options.alone ? [newIdHint] : []),
     `repaired: the folder is intact. ${kept === "" ? "Nothing was lost" : `Quarantined data is in ${kept}`}`,
     step.kind === "prepared" && options.alone ? growHint : startHint,
   ]);

@@ -10,7 +10,7 @@ import type { Store } from "../archive/store.ts";
 import { coldHint } from "../archive/unreadable-error.ts";
 import { present } from "../base/assert.ts";
 import { counted } from "../base/units.ts";
-import { ConsumersSeen, withLostRewinds } from "../consumer/rewind.ts";
+import { ConsumersSeen } from "../consumer/rewind.ts";
 import type { Disk } from "../host/disk.ts";
 import type { OfflineHost } from "../host/host.ts";
 import type { SnapshotLog } from "../log/recovery/new-journal.ts";
@@ -87,6 +87,7 @@ interface RestoredLog {
   readonly placed?: SnapshotLog;
   readonly damaged?: Survey;
   readonly expiring?: Expiring | undefined;
+  readonly isClosed?: boolean;
 }
 
 export async function restoreLogs(
@@ -122,7 +123,9 @@ export async function restoreLogs(
   const others = logs.filter(({ name }) => name !== consumersName);
   const results = await forEachLog(others, bytesOf, (log) => restoreLog(context, log, new Map()));
   // `_consumers` comes last, because its cursors depend on where the other streams end.
-  const ends = new Map(results.filter(({ damaged }) => damaged).map(({ log }) => [log.id, log.nextOffset]));
+  // A log that keeps its close has lost no record. A subscription that has delivered the close is one beyond its end.
+  const open = results.filter(({ isClosed }) => !isClosed);
+  const ends = new Map(open.map(({ log }) => [log.id, log.nextOffset]));
   for (const log of logs) if (log.name === consumersName) results.push(await restoreLog(context, log, ends));
   damaged.push(...results.flatMap((result) => result.damaged ?? []));
   if (damaged.length > 0) await reportFiles(store, manifest, damaged, source.notify);
@@ -175,8 +178,7 @@ async function restoreLog(context: Context, log: CopiedLog, ends: ReadonlyMap<nu
   if (isDamaged && !isAccepted(context, survey)) throw await rejection(context, survey);
   const part = keptPart(survey, context.part);
   if (part === undefined) return { log: { ...log, pieces: [], archived: undefined }, damaged: survey };
-  const streams = log.name === consumersName ? context.manifest.logs.flatMap(({ id }) => seen.stream(id) ?? []) : [];
-  const kept = await writePart(context, log, part, withLostRewinds(ends, streams, part.end.appendTimeMicros));
+  const kept = await writePart(context, log, part, ends);
   if (kept !== undefined) return isDamaged ? { ...kept, damaged: survey } : kept;
   const why = `its files in ${context.store.name} differ from one read to the next`;
   throw new BackupError(`Cannot restore stream "${log.name}": ${why}. Check their disk, then run the command again.`);
@@ -225,7 +227,13 @@ async function writePart(
   const expiresAt = seen.stream(log.id)?.lifetime?.expiresAtMicros || facts.settings.expiresAt;
   const kept = { ...facts, settings: keptSettings({ ...facts.settings, expiresAt }, context) };
   const expiring = await expiry.expiring(log.name, kept, context.clock.nowMicros(), piecesOf(store, log));
-  return { log: restored, placed, expiring, factor: facts.settings.replicationFactor };
+  return {
+    log: restored,
+    placed,
+    expiring,
+    factor: facts.settings.replicationFactor,
+    isClosed: replayed.isClosed,
+  };
 }
 
 /** Takes from a stream's batches what the copy of the catalogue lacks, because it is damaged or older. */

@@ -18,6 +18,7 @@ import type { LocalStream } from "../stream/local-stream.ts";
 import type { Stream } from "../stream/types.ts";
 import { idOf, kindOf } from "./key-index.ts";
 import { KeyedLog, type KeyedValues } from "./keyed-log.ts";
+import { type BranchedStreams, mayLackRewinds, repeatRewinds } from "./lost-rewinds.ts";
 import { delayedMax, isVoidPage, PageStore } from "./pages.ts";
 
 /** The middle part of a key. Keys have the form `STREAM_ID/KIND/NAME`. */
@@ -41,6 +42,8 @@ export interface ConsumerLogOptions {
   readonly limits: Limits;
   /** Whether a stream was deleted, which makes its cursors and groups obsolete. */
   readonly isDeleted: (streamId: number) => boolean;
+  /** The entries of the catalogue. Default: none. */
+  readonly streams?: BranchedStreams;
   readonly clock: Pick<Clock, "after" | "monotonicMs">;
   readonly random: Random;
   /** The time by which records are due. Default: the clock of each `ConsumerGroups`. */
@@ -70,6 +73,8 @@ export class ConsumerLog {
   readonly time: ConsumerLogOptions["time"];
   readonly #options: ConsumerLogOptions;
   #log: KeyedLog | undefined;
+  /** Shared by the transactions that wait for lost rewinds. */
+  #rewinding: Promise<void> | undefined;
   /** Caches the owner in each stored value, because each creation counts the values of its owner. */
   readonly #owners = new WeakMap<Uint8Array, bigint | undefined>();
 
@@ -80,8 +85,18 @@ export class ConsumerLog {
   }
 
   /** Runs a transaction (see `KeyedLog.transact`). @param stream The stream `_consumers`. */
-  transact<T>(stream: Stream, decide: (values: KeyedValues) => T): Promise<T> {
-    return this.#logOf(stream).transact(decide);
+  async transact<T>(stream: Stream, decide: (values: KeyedValues) => T): Promise<T> {
+    const log = this.#logOf(stream);
+    for (;;) {
+      const done = await log.transact((values) =>
+        mayLackRewinds(values, stream) ? undefined : { with: decide(values) },
+      );
+      if (done) return done.with;
+      this.#rewinding ??= repeatRewinds(log, stream, this.#options.streams ?? (() => [])).finally(() => {
+        this.#rewinding = undefined;
+      });
+      await this.#rewinding;
+    }
   }
 
   /** Removes the state of deleted streams from the files of `_consumers` (see `KeyedLog.purge`). */

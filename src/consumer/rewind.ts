@@ -4,15 +4,12 @@
  * @module
  */
 import { BatchKind, type StoredBatch } from "../model/batch.ts";
-import type { Stream } from "../stream/types.ts";
-import type { StoredStream } from "../wire/catalogue.ts";
 import { decodeConsumerGroup, encodeConsumerGroup } from "../wire/consumer-group.ts";
 import { decodeCursor, encodeCursor } from "../wire/cursor.ts";
 import { decodeKeyedRecords, encodeKeyedRecords } from "../wire/keyed-records.ts";
 import { decodeSubscription, encodeSubscription } from "../wire/subscription.ts";
-import type { ConsumerLog } from "./consumer-log.ts";
 import { idOf, kindOf } from "./key-index.ts";
-import type { KeyedValues } from "./keyed-log.ts";
+import type { KeyedLog, KeyedValues } from "./keyed-log.ts";
 
 /** The next offset of each shortened stream, by its id. */
 export type NewEnds = ReadonlyMap<number, number>;
@@ -21,9 +18,9 @@ export type NewEnds = ReadonlyMap<number, number>;
 const rewindsMax = 100;
 const kinds = ["cursor", "group", "push", "subscription"];
 
-/** Rewinds on the leader of `_consumers`, which is `log`. Idempotent. @throws {NotLeaderError} */
-export async function rewindStored(consumers: ConsumerLog, log: Stream, ends: NewEnds): Promise<void> {
-  const keys = await consumers.transact(log, (values) =>
+/** Rewinds on the leader of `_consumers`. Idempotent. @throws {NotLeaderError} */
+export async function rewindStored(log: Pick<KeyedLog, "transact">, ends: NewEnds): Promise<void> {
+  const keys = await log.transact((values) =>
     [0, ...ends.keys()].flatMap((id) => kinds.flatMap((kind) => [...values.keys(kind, id)])),
   );
   const rewind = (key: string) => (values: KeyedValues) => {
@@ -32,22 +29,8 @@ export async function rewindStored(consumers: ConsumerLog, log: Stream, ends: Ne
     if (changed !== undefined) values.set(key, changed);
   };
   for (let at = 0; at < keys.length; at += rewindsMax) {
-    await Promise.all(keys.slice(at, at + rewindsMax).map((key) => consumers.transact(log, rewind(key))));
+    await Promise.all(keys.slice(at, at + rewindsMax).map((key) => log.transact(rewind(key))));
   }
-}
-
-/**
- * A shortened `_consumers` may have lost earlier rewinds. Adds the branches that they were for.
- * @param keptMicros The time of its last kept batch.
- */
-export function withLostRewinds(ends: NewEnds, streams: Iterable<StoredStream>, keptMicros: number): NewEnds {
-  const lowest = new Map(ends);
-  for (const { id, branches = [] } of streams) {
-    for (const { offset, micros } of branches) {
-      if (micros >= keptMicros) lowest.set(id, Math.min(offset, lowest.get(id) ?? offset));
-    }
-  }
-  return lowest;
 }
 
 /** Rewinds without a node. */

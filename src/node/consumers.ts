@@ -11,7 +11,7 @@ import { RequestShares } from "../consumer/request-shares.ts";
 import type { MemoryBudgets } from "../model/memory-budgets.ts";
 import { Push } from "../push/push.ts";
 import { PushOwners } from "../server/service/auth/push-owners.ts";
-import type { ApiContext, Consumers } from "../server/service/context.ts";
+import { type ApiContext, type Consumers, servingState } from "../server/service/context.ts";
 
 interface Dependencies extends Pick<ApiContext, "state" | "limits" | "clock" | "random" | "agreedMicros"> {
   readonly budgets: MemoryBudgets;
@@ -27,7 +27,8 @@ export function createConsumers(
     const now = state();
     return now.kind === "serving" && now.streams.isDeleted(id);
   };
-  const consumers = new ConsumerLog({ time, limits, clock, random, isDeleted });
+  const streams = () => servingState(state()).streams.entries();
+  const consumers = new ConsumerLog({ time, limits, clock, random, isDeleted, streams });
   const push = new Push({
     consumers,
     groups: new ConsumerGroups(consumers, clock, "push"),

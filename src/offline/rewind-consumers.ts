@@ -6,9 +6,8 @@
 
 import { concurrently } from "../base/concurrently.ts";
 import { counted } from "../base/units.ts";
-import { ConsumersSeen, type NewEnds, withLostRewinds } from "../consumer/rewind.ts";
+import { ConsumersSeen, type NewEnds } from "../consumer/rewind.ts";
 import type { DataFolder } from "../log/state/types.ts";
-import { branchedMicros } from "../model/branch.ts";
 import { consumersName } from "../model/stream-name.ts";
 import { isOwnLog } from "../wire/own-log.ts";
 import { metaGroup } from "./check/streams-seen.ts";
@@ -29,7 +28,7 @@ export async function rewindConsumers(folder: DataFolder, plan: RepairPlan): Pro
   if (id === undefined || !isOwn(folder, plan, id)) return [];
   const log = folder.log(id);
   if (log === undefined) return [];
-  const seen = new ConsumersSeen(targetsOf(folder, plan, id));
+  const seen = new ConsumersSeen(endsOf(folder, plan));
   await visitFrom(log, log.base.index, seen);
   const rewinds = seen.rewinds();
   await concurrently(rewinds, appendsAtOnce, (batch) => log.append({ ...batch, freesSpace: true }));
@@ -49,16 +48,6 @@ export function isOwn(folder: DataFolder, { kind, formerDisks }: RepairPlan, id:
 
 export function keptEndOf(plan: RepairPlan, id: number, kept: number | undefined): number {
   return kept ?? plan.checked.names.stream(id)?.creation.startOffset ?? 0;
-}
-
-function targetsOf(folder: DataFolder, plan: RepairPlan, consumersId: number): NewEnds {
-  const { names } = plan.checked;
-  const { end, lost } = plan.logs.find(({ log }) => log.known.group === consumersId) ?? {};
-  const keptMicros = end?.appendTimeMicros ?? 0;
-  // A repair that was killed has shortened the log already, but has recorded its branch first.
-  const isShortened = lost !== undefined || branchedMicros(names.stream(consumersId)?.branches ?? []) > keptMicros;
-  const streams = isShortened ? streamIdsOf(plan).flatMap((id) => names.stream(id) ?? []) : [];
-  return withLostRewinds(endsOf(folder, plan), streams, keptMicros);
 }
 
 function endsOf(folder: DataFolder, plan: RepairPlan): NewEnds {

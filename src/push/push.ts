@@ -122,7 +122,7 @@ export class Push {
   /** Runs `rewindStored`, and replaces the sender, which has the lost positions in memory. */
   async rewind(log: Stream, ends: NewEnds): Promise<void> {
     this.#leave();
-    await rewindStored(this.#options.consumers, log, ends);
+    await rewindStored({ transact: (decide) => this.#options.consumers.transact(log, decide) }, ends);
     // A request or a tick may have started a sender meanwhile.
     this.#leave();
   }

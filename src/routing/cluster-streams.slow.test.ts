@@ -88,6 +88,7 @@ function methodsOf(all: Awaited<ReturnType<typeof streamsOf>>) {
     find: all.find.bind(all),
     audit: all.audit.bind(all),
     cursors: all.cursors.bind(all),
+    entries: all.entries.bind(all),
     isDeleted: all.isDeleted.bind(all),
     getForAppend: all.getForAppend.bind(all),
     create: all.create.bind(all),

@@ -31,6 +31,7 @@ import type {
   StreamPage,
   Streams,
 } from "../stream/types.ts";
+import type { StoredStream } from "../wire/catalogue.ts";
 import { PeerService } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { StreamService } from "../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
@@ -311,6 +312,10 @@ export class ClusterStreams implements Streams<ServedStream> {
     const there = this.#rpc(PeerService.method.createCursors, { clusterId: this.#context.peers.clusterId });
     await this.#createSystem(consumersName, { here: () => this.#local.cursors(), there });
     return this.get(consumersName, undefined, requester);
+  }
+
+  entries(): Iterable<StoredStream> {
+    return this.#local.entries();
   }
 
   isDeleted(id: number): boolean {

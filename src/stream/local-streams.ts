@@ -441,6 +441,10 @@ export class LocalStreams implements Streams<LocalStream> {
     return this.#system(consumersName, consumerSettings);
   }
 
+  entries(): Iterable<StoredStream> {
+    return this.#meta.catalogue.streams();
+  }
+
   isDeleted(id: number): boolean {
     const { catalogue } = this.#meta;
     return id !== metaGroup && id < catalogue.end && catalogue.stream(id) === undefined;

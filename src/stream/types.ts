@@ -17,6 +17,7 @@ import type { NewSnapshot, Snapshot, SnapshotPointer } from "../model/snapshot.t
 import type { PrefixDefaults, StreamSettings, VersionedSettings } from "../model/stream-settings.ts";
 import type { Span, WriteTrace } from "../model/trace.ts";
 import type { SegmentSize } from "../replica/types.ts";
+import type { StoredStream } from "../wire/catalogue.ts";
 import type { StateChange } from "../wire/control-kinds.ts";
 import type { Quotas } from "./quotas/quotas.ts";
 
@@ -424,6 +425,8 @@ export interface Streams<S = Stream> {
   hasForks(name: string): boolean;
   /** The stream with the consumers' cursors. It is created if it doesn't exist. */
   cursors(requester?: Requester): Promise<S>;
+  /** The entries of this node's catalogue. */
+  entries(): Iterable<StoredStream>;
   /** Whether this node knows that a stream was deleted. */
   isDeleted(id: number): boolean;
   /** Resolves with the stream's id. */

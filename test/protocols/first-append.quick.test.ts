@@ -42,6 +42,7 @@ function lagging(streams: Streams): Streams {
     forks: streams.forks,
     hasForks: (name) => streams.hasForks(name),
     cursors: () => streams.cursors(),
+    entries: () => streams.entries(),
     isDeleted: (id) => streams.isDeleted(id),
     defaults: streams.defaults,
     paused: new Map(),

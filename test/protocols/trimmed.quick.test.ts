@@ -72,6 +72,7 @@ function trimmed(streams: Streams): Streams {
     forks: streams.forks,
     hasForks: (name) => streams.hasForks(name),
     cursors: () => streams.cursors(),
+    entries: () => streams.entries(),
     isDeleted: (id) => streams.isDeleted(id),
     defaults: streams.defaults,
     paused: new Map(),

@@ -111,24 +111,27 @@ directed("a backup doesn't combine a cursor from before a repair with records fr
   assert.deepEqual([cursor.cursor?.offset, (await stream.describe())?.nextOffset], [5n, 15]);
 });
 
-for (const command of ["restore", "repair"]) {
-  directed(`a ${command} that shortens _consumers repeats the rewind of an earlier repair`, {}, async (stage) => {
+for (const command of ["restore", "repair", "recovery"]) {
+  const shape = { voters: command === "recovery" ? 3 : 1 };
+  directed(`a ${command} that shortens _consumers repeats the rewind of an earlier loss`, shape, async (stage) => {
     const { app, operator, scene } = stage;
     const machine = scene.cluster.machineOf("a");
     const stream = app.client.stream("s", { codec: text });
     const fill = async () => {
       for (let count = 0; count < 10; count++) await stream.append(".".repeat(20_000));
     };
-    const repair = async () => {
-      await operator.commands.repair(machine);
-      machine.switchOn();
+    const shorten = async (name: string, share: number) => {
+      const machines = scene.cluster.running;
+      await scene.world.sleep(1_000);
+      await Promise.all(machines.map((one) => corrupt(stage, one, name, share)));
+      for (const one of machines) await operator.commands.repair(one);
+      for (const one of machines) one.switchOn();
       await operator.cure();
     };
     await fill();
     await stream.cursor("reader").commit(10);
     for (let count = 0; count < 20; count++) await stream.cursor(`other-${count}`).commit(1);
-    await corrupt(stage, machine, "s", 0.55);
-    await repair();
+    await shorten("s", 0.55);
     await fill();
     if (command === "restore") {
       const { logs } = await backUp(stage);
@@ -136,12 +139,14 @@ for (const command of ["restore", "repair"]) {
       const { bytes } = present(scene.cluster.archive.objects.get(keyOf(piece)), "the store has the piece");
       bytes.fill(0, Math.floor(0.5 * bytes.length));
       await restore(stage, machine);
-    } else {
-      await corrupt(stage, machine, "_consumers", 0.5);
-      await repair();
-    }
-    const { cursor } = await app.client.services.consumers.getCursor({ stream: "s", cursor: "reader" });
-    assert.equal(cursor?.offset, 5n);
+    } else await shorten("_consumers", 0.5);
+    const offset = async () =>
+      (await app.client.services.consumers.getCursor({ stream: "s", cursor: "reader" })).cursor?.offset;
+    assert.equal(await offset(), 5n);
+    await stream.cursor("reader").commit(12);
+    await Promise.all(scene.cluster.running.map((one) => one.stop()));
+    await operator.cure();
+    assert.equal(await offset(), 12n);
   });
 }
 

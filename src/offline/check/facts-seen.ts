@@ -1,5 +1,5 @@
 import { type ArchiveList, endOf } from "../../model/archive-list.ts";
-import { BatchKind, type StoredBatch } from "../../model/batch.ts";
+import { BatchKind, closeReasonOf, type StoredBatch } from "../../model/batch.ts";
 import type { SnapshotPointer } from "../../model/snapshot.ts";
 import { checkpointPrefixBytes, decodeCheckpoint } from "../../wire/checkpoint.ts";
 import { controlKindOf, factsIn, type StreamFacts } from "../../wire/control-kinds.ts";
@@ -8,14 +8,17 @@ import { controlKindOf, factsIn, type StreamFacts } from "../../wire/control-kin
 export class FactsSeen {
   /** Undefined before the first checkpoint. */
   facts: StreamFacts | undefined;
+  isClosed = false;
   #baseOffset: number | undefined;
 
   /** The batches must be visited in order. Throws if a payload can't be decoded. */
   visit(batch: StoredBatch): void {
     const { kind, payload } = batch;
     this.#baseOffset ??= batch.baseOffset;
-    if (kind === BatchKind.checkpoint) this.facts = factsIn(decodeCheckpoint(payload.subarray(checkpointPrefixBytes)));
+    const state = kind === BatchKind.checkpoint ? decodeCheckpoint(payload.subarray(checkpointPrefixBytes)) : undefined;
+    if (state) this.facts = factsIn(state);
     else this.facts &&= controlKindOf(kind)?.apply?.(this.facts, payload, batch) ?? this.facts;
+    if (state?.closeReason ?? closeReasonOf(batch)) this.isClosed = true;
   }
 
   /** Undefined if the stream was never archived. */

@@ -98,7 +98,11 @@ export function openCluster(api: ApiContext): ClusterView {
 
 function serving({ state, drain }: ApiContext): Extract<NodeState, { kind: "serving" }> {
   if (drain.isClosed) throw stopping();
-  const now = state();
+  return servingState(state());
+}
+
+/** @throws {TailraceError} `not_ready` */
+export function servingState(now: NodeState): Extract<NodeState, { kind: "serving" }> {
   switch (now.kind) {
     case "serving":
       return now;

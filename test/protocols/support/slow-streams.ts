@@ -56,6 +56,7 @@ export function gated(streams: Streams): { streams: Streams; gate: Gate } {
       forks: streams.forks,
       hasForks: (name) => streams.hasForks(name),
       cursors: () => streams.cursors(),
+      entries: () => streams.entries(),
       isDeleted: (id) => streams.isDeleted(id),
       defaults: streams.defaults,
       paused: new Map(),

@@ -86,6 +86,12 @@ export const recovery: Mutants = {
       fails: "test/sim/node-directed.test.ts > an excluded folder stays out",
     },
     {
+      broken: "a consumer skips records, because a loss in _consumers has undone its rewind",
+      rule: "lost-rewinds-are-repeated",
+      instead: "",
+      fails: "test/sim/node-directed.test.ts > a recovery that shortens _consumers",
+    },
+    {
       broken: "a node that joins during a recovery must be emptied again",
       rule: "joining-folder-takes-epochs",
       instead: "const isJoining = false;",

@@ -153,12 +153,17 @@ export class Commands {
       ledger.isPolicyLost ||= lines.some((one) => one.includes('until you run "tailrace acl set"'));
       this.isArchiveIdLost ||= lines.some((one) => one.includes(`remove the object ${ownerKey}`));
     };
-    const consent = this.#random.chance(0.8) ? { saved: lossPlanOf(plan) } : { acceptLoss: true };
+    let consent = this.#random.chance(0.8) ? { saved: lossPlanOf(plan) } : { acceptLoss: true };
     await this.#repeatIfKilled(machine, line, {
-      prepare: async () => {
+      prepare: async (hasLostPower) => {
         if (await isExchangeOpen(readOnlyDisk(machine.disk), dataFolder)) return;
         const current = await repairPlanOf(machine, request);
-        if (!(current instanceof DataFolderError)) this.#announce(current, await copiesOn(machine));
+        if (current instanceof DataFolderError) return;
+        this.#announce(current, await copiesOn(machine));
+        // A power cut can bring back the files of a removed copy. The command then asks for a new plan.
+        const known = plan.checked.logs.map(({ known }) => known.group);
+        const isBack = current.checked.logs.some((log) => !known.includes(log.known.group));
+        if (hasLostPower && isBack && consent.saved) consent = { saved: lossPlanOf(current) };
       },
       run: (host) =>
         changingFolder(host, dataFolder, (locked) => repairOn(locked, dataFolder, { ...request, ...consent }, print)),
@@ -202,11 +207,12 @@ export class Commands {
   async #repeatIfKilled(
     machine: Machine,
     line: string,
-    { prepare, run }: { prepare?(): Promise<void>; run(host: NodeHost): Promise<void> },
+    { prepare, run }: { prepare?(hasLostPower: boolean): Promise<void>; run(host: NodeHost): Promise<void> },
   ): Promise<void> {
     const { world } = this.#scene;
+    let hasLostPower = false;
     for (let tries = 1; ; tries++, await world.sleep(500)) {
-      await prepare?.();
+      await prepare?.(hasLostPower);
       const killAfterMs = this.#random.chance(0.4) ? this.#random.skewed(5, 200) : undefined;
       const outcome = await machine.command(run, killAfterMs).catch((error: unknown) => {
         const isPassing = error instanceof DiskError || error instanceof NoSpaceError || isBackupFailure(error);
@@ -215,7 +221,10 @@ export class Commands {
       });
       world.tell(outcome === undefined ? line : `${line}: ${outcome}`);
       if (outcome === undefined) return;
-      if (outcome === "killed" && this.#random.chance(0.3)) machine.cutPower();
+      if (outcome !== "killed" || !this.#random.chance(0.3)) continue;
+      world.tell(`${machine.name} loses power`);
+      machine.cutPower();
+      hasLostPower = true;
     }
   }
 

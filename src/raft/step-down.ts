@@ -70,7 +70,8 @@ export function unfetch(g: Group, context: StepContext): void {
   const { role, group, term } = g;
   if ((role.kind !== "follower" && role.kind !== "prospective") || !role.upstream) return;
   const { node, id } = role.upstream;
-  if (id > 0) sendToLeader(g, context, node, { kind: "unfetch", group, term });
+  // A fetch that waits for a save outlasts its session. Sent later, it would stay open at the upstream for ever.
+  if (id > 0 || g.unsent.count > 0) sendToLeader(g, context, node, { kind: "unfetch", group, term });
   context.upstreams.unfollow(group, node);
   role.upstream = undefined;
 }

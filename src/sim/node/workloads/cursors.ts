@@ -1,4 +1,5 @@
 /** A reader that keeps its progress in a cursor, and often starts again. */
+import { toRequestError } from "../../../client/common/errors.ts";
 import { text } from "../../../client/index.ts";
 import type { Workload } from "../app.ts";
 
@@ -9,8 +10,15 @@ export default {
     const processed = new Set<string>();
     app.supervise(async () => {
       const signal = AbortSignal.timeout(app.random.between(2_000, 30_000));
-      for await (const { offset, value } of stream.read({ cursor: "billing", follow: true, signal })) {
-        processed.add(orders.saw(offset, value));
+      try {
+        for await (const { offset, value } of stream.read({ cursor: "billing", follow: true, signal })) {
+          processed.add(orders.saw(offset, value));
+        }
+      } catch (error) {
+        // A restore may have kept only the end of the stream. The error says where to continue.
+        const { reason, detail } = toRequestError(error);
+        if (reason !== "BELOW_LOG_START" || !orders.losses) throw error;
+        await stream.cursor("billing").commit(Number(detail?.logStart));
       }
     });
     return () => app.consumed("a cursor", orders, processed);

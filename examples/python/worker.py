@@ -15,9 +15,9 @@ from collections.abc import AsyncIterator
 from urllib.parse import urlsplit
 
 import grpc
+from main import NODES, explain
 
 from client import ANSWER_TIMEOUT_S, CHANNEL_OPTIONS, RETRY_PAUSE_S, error_detail, is_passing
-from main import NODES, explain
 from tailrace.v1.consumer_pb2 import (
     AcknowledgeRecordsRequest,
     ExtendLeaseRequest,
@@ -104,7 +104,9 @@ async def work(cluster: Cluster, queue: str, count: float) -> None:
         if got.finished:
             return
         for job in got.records:
-            lease = dict(stream=queue, stream_id=got.stream_id, group=GROUP, lease_id=got.lease_id, offsets=[job.offset])
+            lease = dict(
+                stream=queue, stream_id=got.stream_id, group=GROUP, lease_id=got.lease_id, offsets=[job.offset]
+            )
             stream = f"{queue}/answers/{job.offset}"
             question = job.record.value.decode(errors="replace")
             writing = asyncio.create_task(write_answer(cluster, stream, mock_model(question)))

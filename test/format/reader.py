@@ -1,12 +1,13 @@
-"""Reads a data folder that no node has open, by docs/internals/format.md and nothing else: Python's standard library, none of our code.
+"""Reads a data folder that no node has open, by docs/internals/format.md and nothing else: Python's standard library,
+none of our code.
 
     python3 reader.py FOLDER [ARCHIVE]
 
 Prints a line of JSON for each batch: all groups in order, each log from its base on. Checks every CRC and the chain of
 digests, each index file that is whole, that batch 0 of each stream is what its creation in `_meta` determines, and that
-each checkpoint of a stream says of producers, fence and snapshot what the batches before it make of them. The last line on stderr is
-a summary. With the folder of an archive, each log begins with its first archived piece instead of its base.
-Exits with 1 if something is corrupt, and with 2 if something is of a newer version.
+each checkpoint of a stream says of producers, fence and snapshot what the batches before it make of them. The last line
+on stderr is a summary. With the folder of an archive, each log begins with its first archived piece instead of its
+base. Exits with 1 if something is corrupt, and with 2 if something is of a newer version.
 """
 
 import hashlib
@@ -68,7 +69,13 @@ class Batch:
     def __init__(self, data, at):
         self.header = data[at : at + 128]
         header = self.header
-        if header[6] != 1 or header[7] > STREAM_SNAPSHOT or header[8] != 0 or header[9] != 0 or number(header, 10, 2) & 0xFE00:
+        if (
+            header[6] != 1
+            or header[7] > STREAM_SNAPSHOT
+            or header[8] != 0
+            or header[9] != 0
+            or number(header, 10, 2) & 0xFE00
+        ):
             raise Newer("a batch of version %d, kind %d, codec %d" % (header[6], header[7], header[8]))
         self.kind = header[7]
         self.flags = number(header, 10, 2)
@@ -239,7 +246,9 @@ def synced_frame(journal, folder_id):
     """The number of the newest frame that is known to have been synced, or 0."""
     path = os.path.join(journal, "synced")
     data = read_file(path)[:16] if os.path.exists(path) else b""
-    is_valid = len(data) == 16 and data[4:8] == b"TRJS" and number(data, 0, 4) == zlib.crc32(data[4:], folder_id.crc_key)
+    is_valid = (
+        len(data) == 16 and data[4:8] == b"TRJS" and number(data, 0, 4) == zlib.crc32(data[4:], folder_id.crc_key)
+    )
     return number(data, 8) if is_valid else 0
 
 
@@ -571,7 +580,7 @@ def told_by(checkpoint):
     for field, value in fields(checkpoint.payload[40:]):
         if field == 6:
             said = dict(fields(value))
-            producers[said[1]] = tuple(said.get(field, 0) for field in range(2, 8)) + (said[8],)
+            producers[said[1]] = (*(said.get(field, 0) for field in range(2, 8)), said[8])
         elif field == 7:
             fence = value
     return producers, fence
@@ -601,7 +610,15 @@ def check_checkpoints(batches, summary):
             fence = dict(fields(batch.payload)).get(1, b"")
             summary["fences"] += 1
         elif any(batch.producer):
-            last = (batch.epoch, batch.sequence, batch.index, batch.base_offset, batch.records, batch.time, batch.digest)
+            last = (
+                batch.epoch,
+                batch.sequence,
+                batch.index,
+                batch.base_offset,
+                batch.records,
+                batch.time,
+                batch.digest,
+            )
             producers[batch.producer] = last
             if len(producers) >= 2 * PRODUCERS_MAX:
                 producers = newest(producers)
@@ -638,7 +655,7 @@ def check_ending(batches, summary):
 
 
 def check_snapshots(batches, summary):
-    """Each value matches its hash, and each checkpoint points to the snapshot that results from the batches before it."""
+    """Each value matches its hash, and each checkpoint points to the snapshot that the earlier batches give."""
     pointer, log_start = {}, 0
     for at, batch in enumerate(batches):
         where = "batch %d of group %d" % (batch.index, batch.group)
@@ -722,7 +739,13 @@ def archived_batches(archive, group, local, summary):
     wanted = range(Position(dict(fields(current[3]))[1]).index, local[0].index)
     batches = []
     for start, end in pieces_of(folder, current[2], wanted, summary):
-        name = "%d-%d-%d-%s-%s" % (start.index, end.index, end.bytes - start.bytes, start.digest[:8].hex(), end.digest.hex())
+        name = "%d-%d-%d-%s-%s" % (
+            start.index,
+            end.index,
+            end.bytes - start.bytes,
+            start.digest[:8].hex(),
+            end.digest.hex(),
+        )
         data, at, place = read_object(folder, name), 0, start.place
         while at < len(data):
             batch = batch_at(data, at, group)
@@ -743,7 +766,9 @@ def archived_batches(archive, group, local, summary):
 
 def main(folder, archive=None):
     summary = {"frames": 0, "clean": False, "groups": 0, "segment_batches": 0, "tail_batches": 0, "index_entries": 0}
-    summary.update(creations=0, compact_entries=0, producers=0, fences=0, closed=0, snapshots=0, pages=0, archived_batches=0)
+    summary.update(
+        creations=0, compact_entries=0, producers=0, fences=0, closed=0, snapshots=0, pages=0, archived_batches=0
+    )
     status = 0
     try:
         folder_id = Id(read_file(os.path.join(folder, "id")))

@@ -1,0 +1,118 @@
+"""Sends appends, each with a producer, so that a retry is stored once.
+
+The writers of a process send at common ticks, in one AppendMany. Its cost then doesn't grow with their number.
+"""
+
+import asyncio
+import base64
+import contextlib
+import json
+import os
+from collections.abc import Iterable, Iterator
+
+import httpx
+
+from ._errors import Json
+from ._nodes import PATIENCE_S, Nodes
+
+_TICK_S = 0.05
+_JOINED_MAX_APPENDS = 150
+_JOINED_MAX_BYTES = 48 << 10
+_IDLE_PRODUCERS_MAX = 1_000
+
+_Waiting = tuple[Json, "asyncio.Future[Json | None]"]
+
+
+class Appends:
+    def __init__(self, nodes: Nodes) -> None:
+        self._nodes = nodes
+        self._idle_producers: list[tuple[str, int]] = []
+        self._tick: asyncio.Event | None = None
+        self._open: list[_Waiting] | None = None
+        self._open_bytes = 0
+
+    @contextlib.contextmanager
+    def producer(self) -> Iterator[Json]:
+        """A stream remembers only so many producers. So an id is used again, with the next epoch."""
+        producer_id, epoch = self._idle_producers.pop() if self._idle_producers else (_base64(os.urandom(16)), 0)
+        yield {"id": producer_id, "epoch": epoch}
+        # After a failure the id is dropped, because its append may still be on its way.
+        if len(self._idle_producers) < _IDLE_PRODUCERS_MAX and epoch < 2**31:
+            self._idle_producers.append((producer_id, epoch + 1))
+
+    async def next_tick(self) -> None:
+        if self._tick is None:
+            self._tick = asyncio.Event()
+            asyncio.get_running_loop().call_later(_TICK_S, self._end_tick, self._tick)
+        await self._tick.wait()
+
+    def _end_tick(self, tick: asyncio.Event) -> None:
+        self._tick = None
+        tick.set()
+
+    async def send_joined(self, request: Json) -> Json:
+        """Joins the appends of one turn of the event loop. One that fails there is retried by itself."""
+        size = sum(len(record["value"]) + 16 for record in request["records"])
+        is_full = self._open_bytes + size > _JOINED_MAX_BYTES
+        if self._open is None or is_full or len(self._open) == _JOINED_MAX_APPENDS:
+            self._open, self._open_bytes = [], 0
+            self._nodes.spawn(self._send_all(self._open))
+        result: asyncio.Future[Json | None] = asyncio.get_running_loop().create_future()
+        self._open.append((request, result))
+        self._open_bytes += size
+        return await result or await self._nodes.call("LogService/Append", request)
+
+    async def _send_all(self, appends: list[_Waiting]) -> None:
+        if self._open is appends:
+            self._open = None
+        url = self._nodes.current
+        try:
+            if len(appends) > 1:
+                await self._post(url, appends)
+        except httpx.RequestError:
+            self._nodes.leave(url)
+        except Exception:
+            pass
+        finally:
+            for _, result in appends:
+                if not result.done():
+                    result.set_result(None)
+
+    async def _post(self, url: str, appends: list[_Waiting]) -> None:
+        message = json.dumps({"appends": [request for request, _ in appends]}).encode()
+        async with self._nodes.http.stream(
+            "POST",
+            f"{url}/tailrace.v1.LogService/AppendMany",
+            content=b"\0" + len(message).to_bytes(4, "big") + message,
+            headers={**await self._nodes.headers(), "content-type": "application/connect+json"},
+            timeout=PATIENCE_S,
+        ) as response:
+            response.raise_for_status()
+            # Each message has a byte of flags and four bytes of length.
+            data = b""
+            async for chunk in response.aiter_bytes():
+                data += chunk
+                while len(data) >= (end := 5 + int.from_bytes(data[1:5], "big")):
+                    for one in json.loads(data[5:end]).get("results", ()):
+                        _, result = appends[one.get("append", 0)]
+                        if not result.done():
+                            result.set_result(one.get("appended"))
+                    data = data[end:]
+
+
+def bytes_of(value: str | bytes) -> bytes:
+    if isinstance(value, str):
+        return value.encode()
+    if isinstance(value, bytes | bytearray | memoryview):
+        return bytes(value)
+    raise TypeError(
+        f"Cannot store a value of type {type(value).__name__}. Pass str or bytes, such as json.dumps(value)"
+    )
+
+
+def records_of(values: Iterable[bytes]) -> list[Json]:
+    return [{"value": _base64(value)} for value in values]
+
+
+def _base64(value: bytes) -> str:
+    return base64.b64encode(value).decode()

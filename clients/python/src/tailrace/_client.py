@@ -1,0 +1,179 @@
+"""The client, and its handle of a stream."""
+
+import contextlib
+import math
+import ssl
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta, timezone
+from typing import Literal
+
+from ._appends import Appends, bytes_of, records_of
+from ._errors import CloseReason, Json, StreamNotFoundError, close_reason_field, close_reason_of
+from ._nodes import Nodes, Token
+from ._reader import Reader, Start
+from ._writer import Writer
+
+Duration = float | timedelta
+"""A number means seconds. Nodes count whole seconds, so it is rounded up."""
+
+_LIST_PAGE_STREAMS = 500
+
+
+@dataclass(frozen=True, slots=True)
+class StreamInfo:
+    name: str
+    id: int
+    created: datetime
+    start_offset: int
+    next_offset: int
+    close_reason: CloseReason | None
+    """None while the stream is open."""
+    is_available: bool
+    """If False, the offsets and the close are unknown."""
+
+
+class Client:
+    """Share one client in an event loop, and close it with `aclose` or `async with`.
+
+    Args:
+        urls: The nodes' URLs, as a list or separated by commas.
+        token: A token, or a function that returns one. The function is called again when a node rejects its token.
+        tls: For your own certificate authority, or a client certificate.
+        retry_for: How long a call is retried while the cluster is unavailable or throttles it.
+    """
+
+    def __init__(
+        self,
+        urls: str | Sequence[str] = "http://127.0.0.1:8400",
+        *,
+        token: Token | None = None,
+        tls: ssl.SSLContext | None = None,
+        retry_for: Duration = 60,
+    ) -> None:
+        listed = [url for url in urls.split(",") if url.strip()] if isinstance(urls, str) else urls
+        self._nodes = Nodes(listed, token, tls, seconds_of(retry_for))
+        self._appends = Appends(self._nodes)
+
+    def stream(self, name: str) -> "Stream":
+        """Makes no call."""
+        return Stream(self._nodes, self._appends, name)
+
+    async def list(self, prefix: str = "", *, newest_first: bool = False) -> AsyncIterator[StreamInfo]:
+        """Yields the streams whose names begin with the prefix, by default in the order of their names."""
+        request = {"prefix": prefix, "pageSize": _LIST_PAGE_STREAMS, "pageToken": ""}
+        order = {"order": "STREAM_ORDER_NEWEST"} if newest_first else {}
+        while True:
+            page = await self._nodes.call("StreamService/ListStreams", {**request, **order})
+            for stream in page.get("streams", ()):
+                yield _info_of(stream)
+            if "nextPageToken" not in page:
+                return
+            request["pageToken"] = page["nextPageToken"]
+
+    async def aclose(self) -> None:
+        """Gives running writers and chats 5 s to finish, then ends them and the connections."""
+        await self._nodes.aclose()
+
+    async def __aenter__(self) -> "Client":
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.aclose()
+
+
+class Stream:
+    def __init__(self, nodes: Nodes, appends: Appends, name: str) -> None:
+        self.name = name
+        self._nodes, self._appends = nodes, appends
+
+    def writer(
+        self, *, timeout: Duration | None = 15, idle_ttl: Duration | None = None, content_type: str | None = None
+    ) -> Writer:
+        """Creates the stream, and closes it at the end of an `async with`: as done, or as failed after an exception.
+
+        If anyone closes the stream as stopped, the block is cancelled, and the code after it runs. Any other end of the
+        stream, and a rejected record, cancel the block too, and raise their error.
+
+        Args:
+            timeout: If this process dies, the cluster closes the stream as abandoned after this time.
+        """
+        return Writer(self._nodes, self._appends, self.name, settings_of(idle_ttl, timeout, content_type))
+
+    async def append(
+        self, *values: str | bytes, expected_offset: int | None = None, stream_id: int | None = None
+    ) -> int:
+        """Stores the values atomically and once, and returns the offset of the first. Creates a missing stream.
+
+        Args:
+            expected_offset: Raise `ConflictError` unless this is the stream's next offset.
+            stream_id: Raise `StreamNotFoundError` unless the stream still has this id.
+        """
+        request = {"stream": self.name, "records": records_of(map(bytes_of, values))}
+        conditions = {"expectedOffset": expected_offset, "streamId": stream_id}
+        with self._appends.producer() as producer:
+            request_once = {**request, **conditions, "producer": {**producer, "sequence": 0}}
+            return int((await self._nodes.call("LogService/Append", request_once))["startOffset"])
+
+    def read(self, start: Start = "earliest", *, follow: bool = False, wait_for_stream: Duration = 0) -> Reader:
+        """Iterates over all records that were acknowledged before the call.
+
+        Args:
+            start: An offset, a negative number for the last records, a record's `position`, "earliest" or "latest".
+            follow: Also wait for new records, until the stream is closed.
+            wait_for_stream: How long to wait for the creation of a missing stream.
+        """
+        return Reader(self._nodes, self.name, start, follow, seconds_of(wait_for_stream))
+
+    async def create(
+        self,
+        *,
+        idle_ttl: Duration | None = None,
+        writer_timeout: Duration | None = None,
+        content_type: str | None = None,
+    ) -> StreamInfo:
+        """Succeeds too if the stream exists with the same settings. None means the cluster's default, and 0 never."""
+        request = {"name": self.name, "settings": settings_of(idle_ttl, writer_timeout, content_type)}
+        return _info_of((await self._nodes.call("StreamService/CreateStream", request))["stream"])
+
+    async def describe(self) -> StreamInfo | None:
+        """Returns None if the stream doesn't exist."""
+        try:
+            return _info_of((await self._nodes.call("StreamService/GetStream", {"name": self.name}))["stream"])
+        except StreamNotFoundError:
+            return None
+
+    async def close(self, reason: Literal["done", "stopped", "failed"] = "done") -> None:
+        """Ends the stream for good, unless it is closed already. Its readers and its writer learn the reason."""
+        await self._nodes.call(
+            "StreamService/CloseStream", {"name": self.name, "closeReason": close_reason_field(reason)}
+        )
+
+    async def delete(self) -> None:
+        """Succeeds too if the stream doesn't exist."""
+        with contextlib.suppress(StreamNotFoundError):
+            await self._nodes.call("StreamService/DeleteStream", {"name": self.name})
+
+
+def settings_of(idle_ttl: Duration | None, writer_timeout: Duration | None, content_type: str | None) -> Json:
+    times = {"idleTtlS": idle_ttl, "writerTimeoutS": writer_timeout}
+    settings = {name: math.ceil(seconds_of(value)) for name, value in times.items() if value is not None}
+    return settings if content_type is None else {**settings, "contentType": content_type}
+
+
+def seconds_of(duration: Duration) -> float:
+    return duration.total_seconds() if isinstance(duration, timedelta) else duration
+
+
+def _info_of(stream: Json) -> StreamInfo:
+    # Python 3.10 parses neither "Z" nor nanoseconds.
+    whole, _, fraction = stream.get("created", "1970-01-01T00:00:00Z").rstrip("Z").partition(".")
+    return StreamInfo(
+        name=stream["name"],
+        id=int(stream.get("id", 0)),
+        created=datetime.fromisoformat(f"{whole}.{fraction:0<6.6}").replace(tzinfo=timezone.utc),
+        start_offset=int(stream.get("logStart", 0)),
+        next_offset=int(stream.get("highWatermark", 0)),
+        close_reason=close_reason_of(stream) if stream.get("closed") else None,
+        is_available=stream.get("state") != "STREAM_STATE_UNAVAILABLE",
+    )

@@ -1,0 +1,190 @@
+"""Calls a cluster by the Connect protocol, with JSON.
+
+All calls go to one node, which forwards them as needed. After a failure, they go to the node that has failed least
+recently. Every call is retried, so it must be safe to repeat.
+"""
+
+import asyncio
+import inspect
+import random
+import re
+import ssl
+import time
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from typing import Any, TypeVar
+
+import httpx
+
+from ._errors import AuthenticationError, Json, TailraceError, UnavailableError, error_in
+
+Token = str | Callable[[], str | Awaitable[str]]
+Result = TypeVar("Result")
+
+PATIENCE_S = 2.0
+"""A node that is silent for this long may be frozen. Each further round of the nodes waits twice as long."""
+_PATIENCE_MAX_S = 16.0
+_UPLOAD_MIN_BYTES_PER_S = 32_000
+_FIRST_CONTACT_MAX_S = 2.0
+"""A client that has never reached a node probably has a wrong address."""
+_BACKOFF_MAX_S = 1.0
+_CONNECTIONS_MAX = 1_000
+_CLOSE_MAX_S = 5.0
+
+
+class _NoNodeError(UnavailableError):
+    """The address has given no sign of a node."""
+
+
+class Nodes:
+    def __init__(self, urls: Sequence[str], token: Token | None, tls: ssl.SSLContext | None, retry_s: float) -> None:
+        self._failed_at = dict.fromkeys(random.sample([_checked(url) for url in urls], len(urls)), 0.0)
+        if not self._failed_at:
+            raise ValueError("Cannot connect without an address. Pass the URL of a node, such as http://localhost:8400")
+        self._token = token
+        self._headers = _headers_with(token) if isinstance(token, str) else None
+        self._renewing = asyncio.Lock()
+        self._retry_s = retry_s
+        self._has_reached = False
+        self._tasks: set[asyncio.Task[Any]] = set()
+        limits = httpx.Limits(max_connections=_CONNECTIONS_MAX, max_keepalive_connections=_CONNECTIONS_MAX)
+        tls = tls or httpx.create_ssl_context()
+        # httpx visits each connection of a pool for each request, so long polls get their own pool.
+        self.http, self._polls = (httpx.AsyncClient(verify=tls, limits=limits) for _ in range(2))
+
+    @property
+    def current(self) -> str:
+        return min(self._failed_at, key=self._failed_at.__getitem__)
+
+    def leave(self, url: str) -> None:
+        self._failed_at[url] = time.monotonic()
+
+    async def call(self, method: str, request: Json, *, patience_s: float = PATIENCE_S) -> Json:
+        """Retries until a node responds with a result or a permanent error."""
+        begin = time.monotonic()
+        causes: dict[str, TailraceError] = {}
+        may_be_stored, may_renew, tries = False, callable(self._token), 0
+        while True:
+            url, headers = self.current, await self.headers()
+            wait_s = min(patience_s * 2 ** min(tries // len(self._failed_at), 8), _PATIENCE_MAX_S)
+            try:
+                return await self._post(url, method, request, headers, wait_s)
+            except TailraceError as error:
+                may_be_stored |= error.may_be_stored
+                error.may_be_stored = may_be_stored
+                if isinstance(error, AuthenticationError) and may_renew:
+                    may_renew = False
+                    self._headers = None if self._headers is headers else self._headers
+                    continue
+                if isinstance(error, UnavailableError):
+                    self.leave(url)
+                elif "retryAfterMs" not in error.detail:
+                    raise
+                causes[url], tries = error, tries + 1
+                has_tried_all = len(causes) == len(self._failed_at) or not isinstance(error, UnavailableError)
+                backoff_s = min(0.025 * 2 ** min(tries, 8), _BACKOFF_MAX_S) * random.uniform(0.5, 1)
+                pause_s = max(backoff_s, error.detail.get("retryAfterMs", 0) / 1000) if has_tried_all else 0
+                is_wrong = not self._has_reached and all(isinstance(one, _NoNodeError) for one in causes.values())
+                elapsed_s = time.monotonic() + pause_s - begin
+                if is_wrong and has_tried_all and elapsed_s > _FIRST_CONTACT_MAX_S:
+                    raise _unreachable(causes, may_be_stored) from error
+                if elapsed_s > self._retry_s:
+                    raise
+            await asyncio.sleep(pause_s)
+            if request.get("producer", {}).get("sequence") == 0 and may_be_stored:
+                request["producer"]["retryAgeMs"] = round((time.monotonic() - begin) * 1000) + 1
+
+    async def _post(self, url: str, method: str, request: Json, headers: dict[str, str], patience_s: float) -> Json:
+        http = self._polls if request.get("waitMs") else self.http
+        if http.is_closed:
+            raise TailraceError("Cannot call the cluster: the client is closed. Create a new one")
+        upload_s = sum(len(record["value"]) for record in request.get("records", ())) / _UPLOAD_MIN_BYTES_PER_S
+        timeout = httpx.Timeout(patience_s + upload_s + request.get("waitMs", 0) / 1000, connect=patience_s)
+        try:
+            response = await http.post(f"{url}/tailrace.v1.{method}", json=request, headers=headers, timeout=timeout)
+        except httpx.RequestError as cause:
+            is_silent = isinstance(cause, httpx.ReadTimeout | httpx.WriteTimeout | httpx.PoolTimeout)
+            why = f"no response in {timeout.read:.1f} s" if is_silent else _why(cause)
+            error: TailraceError = (UnavailableError if is_silent else _NoNodeError)(f"Cannot call {url}: {why}")
+            error.may_be_stored = not isinstance(cause, httpx.ConnectError | httpx.ConnectTimeout)
+            raise error from cause
+        try:
+            body = response.json()
+        except ValueError:
+            body = None
+        if response.status_code == 200 and isinstance(body, dict):
+            self._has_reached = True
+            if not body.get("stale"):
+                return body
+            self.leave(url)
+            if request.get("waitMs"):
+                return body
+            raise UnavailableError(f"Cannot call {url}: the node has lost contact with its cluster")
+        error = error_in(body) or _foreign(url, response.status_code)
+        self._has_reached |= bool(error.detail)
+        fate = error.detail.get("fate")
+        error.may_be_stored = fate == "FATE_UNKNOWN" or (fate is None and response.status_code >= 500)
+        raise error
+
+    async def headers(self) -> dict[str, str]:
+        """Asks for a token at the first call, and after a node has rejected it."""
+        if self._headers is None and callable(self._token):
+            async with self._renewing:
+                if self._headers is None:
+                    token = self._token()
+                    self._headers = _headers_with(await token if inspect.isawaitable(token) else token)
+        return self._headers or {}
+
+    def spawn(self, work: Coroutine[Any, Any, Result]) -> asyncio.Task[Result]:
+        """Runs work that outlasts the cancellation of its caller."""
+        task = asyncio.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    async def aclose(self) -> None:
+        end = time.monotonic() + _CLOSE_MAX_S
+        while self._tasks and time.monotonic() < end:
+            await asyncio.wait(self._tasks, timeout=end - time.monotonic())
+        for task in self._tasks:
+            task.cancel()
+        if self._tasks:
+            await asyncio.wait(self._tasks, timeout=_CLOSE_MAX_S)
+        await self.http.aclose()
+        await self._polls.aclose()
+
+
+def _checked(url: str) -> str:
+    bare = url.strip().rstrip("/")
+    if not re.fullmatch(r"https?://[^\s/@?#]+(/[^\s?#]*)?", bare, re.IGNORECASE):
+        shown = re.sub(r"[^/]*@", "", url)
+        raise ValueError(f"Cannot connect to {shown!r}: it is not a node's URL. Write it like http://localhost:8400")
+    return bare
+
+
+def _headers_with(token: str) -> dict[str, str]:
+    """Accepts a token as files and variables have it. httpx would quote an invalid header in its error."""
+    match = re.fullmatch(r"""[\s\ufeff"']*(?:Bearer )?([\w.~+/=-]+)[\s"']*""", token, re.ASCII)
+    if match is None:
+        raise ValueError("Cannot use the token: it is empty, or has spaces or special characters. Copy it again")
+    return {"authorization": f"Bearer {match[1]}"}
+
+
+def _why(error: BaseException) -> str:
+    """The innermost error names the cause, such as a refused connection or an unknown certificate."""
+    why = f"{type(error).__name__}: {error}".rstrip(": ")
+    inner = error.__cause__ or error.__context__
+    return _why(inner) if isinstance(inner, Exception) and str(inner) else why
+
+
+def _foreign(url: str, status: int) -> TailraceError:
+    message = f"Cannot call {url}: its response with status {status} is not from a node"
+    if status == 413:
+        return TailraceError(message, {"todo": "Raise the body limit of the proxy"})
+    return (UnavailableError if status in (429, 502, 503, 504) else _NoNodeError)(message)
+
+
+def _unreachable(causes: dict[str, TailraceError], may_be_stored: bool) -> UnavailableError:
+    hint = "Check that a node runs there, and that the URL has its scheme and its API port, 8400 by default"
+    error = UnavailableError(". ".join(map(str, causes.values())), {"todo": hint})
+    error.may_be_stored = may_be_stored
+    return error

@@ -1,0 +1,195 @@
+"""Writes a stream that always ends: as done, failed or stopped, or as abandoned if this process dies."""
+
+import asyncio
+import contextlib
+import sys
+import time
+from types import TracebackType
+
+from ._appends import Appends, bytes_of, records_of
+from ._errors import (
+    CloseReason,
+    Json,
+    PermissionDeniedError,
+    StreamClosedError,
+    StreamExistsError,
+    StreamNotFoundError,
+    TailraceError,
+    UnavailableError,
+    close_reason_field,
+    close_reason_of,
+)
+from ._nodes import PATIENCE_S, Nodes
+
+_BUFFER_MAX_BYTES = 256 << 10
+_BUFFER_MAX_RECORDS = 5_000
+_IDLE_S = 0.25
+"""A busy writer needs no keep-alive: its appends are signs of life, and the next one learns of a stop."""
+_KEEP_ALIVE_MAX_S = 5.0
+_FAILURE_WAIT_MAX_S = 5.0
+"""How long an exception waits for the close. After that, the close continues in the background."""
+
+
+class Writer:
+    """The context manager that `Stream.writer` returns. It can be entered once."""
+
+    def __init__(self, nodes: Nodes, appends: Appends, name: str, settings: Json) -> None:
+        self.close_reason: CloseReason | None = None
+        """After the block: why the stream was closed, or None if that is unknown."""
+        self._nodes, self._appends, self._name, self._settings = nodes, appends, name, settings
+        self._buffer: list[bytes] = []
+        self._buffer_bytes = 0
+        self._has_work, self._has_room = asyncio.Event(), asyncio.Event()
+        self._closing: CloseReason | None = None
+        self._error: Exception | None = None
+        self._acknowledged_at = time.monotonic()
+        self._sender: asyncio.Task[None] | None = None
+        self._block: asyncio.Task[object] | None = None
+        self._has_cancelled = False
+        self._earlier_cancels = 0
+
+    async def write(self, value: str | bytes) -> None:
+        """Queues a record, and waits only while the queue is full. Leaving the block waits until all are stored."""
+        record = bytes_of(value)
+        while not self._error and (self._buffer_bytes >= _BUFFER_MAX_BYTES or len(self._buffer) >= _BUFFER_MAX_RECORDS):
+            self._has_room.clear()
+            await self._has_room.wait()
+        if self._error:
+            raise self._error
+        if self._block is None:
+            raise RuntimeError(f'Cannot write to stream "{self._name}" outside of "async with stream.writer()"')
+        self._buffer.append(record)
+        self._buffer_bytes += len(record)
+        self._has_work.set()
+
+    async def __aenter__(self) -> "Writer":
+        if self._block or self._closing:
+            raise RuntimeError(f'Cannot enter the writer of stream "{self._name}" twice. Call writer() again')
+        await self._open()
+        if self._error and self.close_reason != "stopped":
+            raise self._error
+        self._block = asyncio.current_task()
+        if sys.version_info >= (3, 11) and self._block:
+            self._earlier_cancels = self._block.cancelling()
+        if self._error:
+            asyncio.get_running_loop().call_soon(self._cancel_block)
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> bool:
+        block, self._block = self._block, None
+        is_own = self._has_cancelled and isinstance(error, asyncio.CancelledError)
+        if sys.version_info >= (3, 11) and self._has_cancelled and block:
+            is_own &= block.uncancel() <= self._earlier_cancels
+        has_failed = error is not None and error is not self._error and not is_own
+        self._closing = "failed" if error else "done"
+        self._has_work.set()
+        if self._sender:
+            await asyncio.wait([self._sender], timeout=_FAILURE_WAIT_MAX_S if error else None)
+        if has_failed:
+            return False
+        if self.close_reason == "stopped" or (self.close_reason == "done" and not self._error):
+            return True
+        raise self._error or TailraceError(f'Cannot finish stream "{self._name}": the client was closed first')
+
+    async def _open(self) -> None:
+        if self._sender or self._error:
+            return
+        try:
+            stream_id, timeout_s = await self._create()
+        except StreamClosedError as error:
+            return self._end(error)
+        self._sender = self._nodes.spawn(self._send(stream_id))
+        keeper = self._nodes.spawn(self._keep_alive(stream_id, timeout_s))
+        self._sender.add_done_callback(lambda _: keeper.cancel())
+
+    async def _create(self) -> tuple[str, int]:
+        """Returns the stream's id and its writer timeout."""
+        try:
+            created = await self._nodes.call(
+                "StreamService/CreateStream", {"name": self._name, "settings": self._settings}
+            )
+            if created.get("created"):
+                return created["stream"]["id"], int(created["stream"]["settings"].get("writerTimeoutS", 0))
+            rejection = None
+        except (StreamExistsError, PermissionDeniedError) as error:
+            rejection = error
+        try:
+            found = await self._nodes.call("StreamService/KeepAlive", {"name": self._name})
+        except StreamNotFoundError as error:
+            raise rejection or error from None
+        timeout_s = found.get("writerTimeoutS", 0)
+        # Without a timeout, readers would wait for ever if this process dies.
+        if self._settings.get("writerTimeoutS") and not timeout_s:
+            message = f'Cannot write stream "{self._name}" with a timeout: it exists without one'
+            hint = "Create it with writer_timeout, let the writer create it, or pass timeout=None"
+            raise StreamExistsError(message, {"reason": "STREAM_EXISTS", "todo": hint})
+        return found["streamId"], timeout_s
+
+    async def _send(self, stream_id: str) -> None:
+        """Has one batch in flight at a time. The last one closes the stream."""
+        target = {"stream": self._name, "streamId": stream_id}
+        try:
+            with self._appends.producer() as producer:
+                sequence = 0
+                while not self.close_reason:
+                    await self._has_work.wait()
+                    if sequence > 0 and not self._closing and self._buffer_bytes < _BUFFER_MAX_BYTES:
+                        await self._appends.next_tick()
+                    if self._error:
+                        raise self._error
+                    await self._send_buffer({**target, "producer": {**producer, "sequence": sequence}})
+                    sequence += 1
+        except Exception as error:
+            self._end(error)
+            if not isinstance(error, StreamClosedError | StreamNotFoundError | UnavailableError):
+                with contextlib.suppress(Exception):
+                    close = {"name": self._name, "streamId": stream_id, "closeReason": close_reason_field("failed")}
+                    await self._nodes.call("StreamService/CloseStream", close)
+                    self.close_reason = "failed"
+
+    async def _send_buffer(self, request: Json) -> None:
+        closing, request["records"] = self._closing, records_of(self._buffer)
+        self._buffer, self._buffer_bytes = [], 0
+        self._has_work.clear()
+        self._has_room.set()
+        if closing:
+            request |= {"close": True, "closeReason": close_reason_field(closing)}
+        if not request["records"]:
+            del request["producer"]
+        response = await self._appends.send_joined(request)
+        self._acknowledged_at = time.monotonic()
+        if closing and close_reason_of(response) != closing:
+            message = f'Cannot close stream "{self._name}": it is already closed as {close_reason_of(response)}'
+            raise StreamClosedError(message, {"reason": "STREAM_CLOSED", "closeReason": response["closeReason"]})
+        self.close_reason = closing
+
+    async def _keep_alive(self, stream_id: str, timeout_s: int) -> None:
+        """A wait and a late response take half the timeout, which leaves time for another node."""
+        wait_s = min(timeout_s / 3 or _KEEP_ALIVE_MAX_S, _KEEP_ALIVE_MAX_S)
+        request = {"name": self._name, "streamId": stream_id, "waitMs": round(wait_s * 1000)}
+        while not self._error and not self.close_reason:
+            await asyncio.sleep(_IDLE_S)
+            try:
+                while time.monotonic() - self._acknowledged_at >= _IDLE_S and not self.close_reason:
+                    await self._nodes.call("StreamService/KeepAlive", request, patience_s=min(wait_s / 2, PATIENCE_S))
+            except Exception as error:
+                # The sender may be closing the stream itself. A silent writer outlasts an outage.
+                if not self._closing and not isinstance(error, UnavailableError):
+                    self._end(error)
+
+    def _end(self, error: Exception) -> None:
+        if self._error:
+            return
+        self._error = error
+        if isinstance(error, StreamClosedError):
+            self.close_reason = error.close_reason
+        self._has_room.set()
+        self._has_work.set()
+        self._cancel_block()
+
+    def _cancel_block(self) -> None:
+        if self._block:
+            self._has_cancelled = True
+            self._block.cancel()

@@ -1,0 +1,291 @@
+"""The route that starts and stops answers, and reads a store for the page.
+
+- Of several equal requests, exactly one calls the model: the one whose append was acknowledged.
+- A request that is repeated or rejected stops nothing, and stores nothing.
+"""
+
+import asyncio
+import contextlib
+import json
+import re
+from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable
+from dataclasses import dataclass
+from typing import Any
+
+from starlette.requests import ClientDisconnect, Request
+from starlette.responses import PlainTextResponse, Response, StreamingResponse
+
+from .._errors import Json
+from ._answer import AnswerWriter
+from ._calls import is_call
+from ._chat import Chat, discard, logged, logger
+from ._chats import Chats
+from ._errors import BadRequestError, ChatError, chat_error_of
+from ._records import ChatKey, store_errors
+from ._request import TurnRequest
+from ._state import State, StoredTurn, title_of
+from ._values import dumps, present
+
+_KEEP_ALIVE_S = 5
+_BODY_EXTRA_BYTES = 1 << 20
+_BODY_MAX_DEPTH = 100
+_PAGE_MIN_LENGTH = 1 << 20
+_LISTED_CHATS_MAX = 1_000
+_TRANSIENT_KEPT_S = 2
+"""Transient data doesn't move, so tabs get this long to read it."""
+_EVENT_HEADERS = {"cache-control": "no-store, no-transform", "x-accel-buffering": "no"}
+
+
+@dataclass(frozen=True)
+class Turn:
+    chat_id: str
+    messages: list[Json]
+    """The stored chat as the SDK's `UIMessage`s, with the request's question or results."""
+    message_id: str
+    """The id of the answer's message."""
+    body: Json
+    """The request's whole body."""
+
+
+Answer = Callable[[Turn], AsyncIterable[Any] | Awaitable[AsyncIterable[Any]]]
+_Respond = Callable[[Response], None]
+
+
+async def handle_chat(request: Request, chats: Chats, *, prefix: str, answer: Answer) -> Response:
+    """Responds to a request of the page's `TailraceChatTransport`. Check the user's session first.
+
+    Args:
+        prefix: The signed-in user's prefix, such as `users/alice/`.
+        answer: Yields the SDK's `UIMessageChunk`s, as dicts or Pydantic models. It runs once for a request and its
+            retries, and outlasts the request. A stop cancels it.
+    """
+    if request.method != "POST":
+        return PlainTextResponse("Use POST", 405, {"allow": "POST"})
+    # A form of another site can send the user's cookies, but not this content type.
+    if not re.match(r"application/json\b", request.headers.get("content-type", ""), re.IGNORECASE):
+        return PlainTextResponse("The content type must be application/json", 415)
+    response: asyncio.Future[Response] = asyncio.get_running_loop().create_future()
+    # The server may cancel this task when the page disconnects.
+    work = chats._backend.client._nodes.spawn(_serve(request, chats, prefix, answer, response))
+    either: list[asyncio.Future[Any]] = [response, work]
+    await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
+    return response.result() if response.done() else _response_to(ChatError("unavailable"))
+
+
+async def _serve(
+    request: Request, chats: Chats, prefix: str, answer: Answer, response: "asyncio.Future[Response]"
+) -> ChatError | None:
+    """Sets the response, and may work on after that. Returns the failure of that work."""
+    backend = chats._backend
+    try:
+        with backend.admission.request(prefix) as hold:
+            body, body_bytes = await _body_of(request, backend.chat_max_bytes, hold)
+            chat = Chat(backend, ChatKey(prefix, body["id"]), lambda size: hold(body_bytes + size))
+            if "stopAnswer" in body:
+                await _stop(chat, body["stopAnswer"], response.set_result)
+            elif "readChat" in body or "listChats" in body:
+                response.set_result(_json(await _read_store(chat, body)))
+            else:
+                await _ask(chat, body, request.headers.get("idempotency-key"), answer, response.set_result)
+    except Exception as cause:
+        error = chat_error_of(cause)
+        # Several devices are no fault.
+        if error.reason not in ("stale", "gone") and not isinstance(error, BadRequestError):
+            logger.exception("A chat below %s has failed", prefix)
+        if not response.done():
+            response.set_result(_response_to(error))
+        return error
+    return None
+
+
+async def _body_of(request: Request, chat_max_bytes: int, hold: Callable[[int], None]) -> tuple[Json, int]:
+    data = bytearray()
+    try:
+        async for chunk in request.stream():
+            data += chunk
+            # A body with the whole history of a full chat still gets its proper error.
+            if len(data) > chat_max_bytes + _BODY_EXTRA_BYTES:
+                raise _too_large(chat_max_bytes)
+            hold(len(data))
+        body = json.loads(data)
+        _check_storable(body, _BODY_MAX_DEPTH)
+    except (ValueError, RecursionError, ClientDisconnect):
+        body = None
+    if not isinstance(body, dict) or not isinstance(body.get("id"), str):
+        raise BadRequestError(f"The body must be JSON with the chat's id, nested at most {_BODY_MAX_DEPTH} deep")
+    return body, len(data)
+
+
+def _check_storable(value: Any, depth: int) -> None:
+    if depth == 0 or (isinstance(value, float) and value - value != 0):
+        raise ValueError("The value is nested too deep, or is not a finite number")
+    if isinstance(value, dict | list):
+        for each in value.values() if isinstance(value, dict) else value:
+            _check_storable(each, depth - 1)
+
+
+async def _stop(chat: Chat, answer_id: Any, respond: _Respond) -> None:
+    if not isinstance(answer_id, str):
+        raise BadRequestError("stopAnswer must be an answer's id")
+    await chat.stop(answer_id)
+    respond(_events(None))
+    # The answer's writer may be dead.
+    async with logged(f"move the answer of {chat.stream.name}"):
+        await chat.move_answer()
+
+
+async def _read_store(chat: Chat, body: Json) -> Json:
+    store = chat.backend.store
+    if store is None:
+        return {"store": False}
+    match body:
+        case {"readChat": dict(read)} if re.match(r"\d{1,9}@", str(read.get("after", "0@")), re.ASCII):
+            page = await _page_after(chat, read.get("after"))
+            is_from_start = "after" not in read or page["records"][:1] == ["restart"]
+            has_entry = any(
+                json.loads(one["text"]).get("type") != "piece" for one in page["records"] if one != "restart"
+            )
+            if not is_from_start or has_entry or not await chat.stream.describe():
+                return page
+            # The chat is still in the cluster. Reading its log moves it.
+            await chat.change(chat.with_last_answer)
+            return await _page_after(chat, read.get("after"))
+        case {"listChats": {"limit": int(limit)} as query} if 1 <= limit <= _LISTED_CHATS_MAX:
+            with store_errors():
+                try:
+                    listed, token = await store.list(chat.key.owner, limit, str(query.get("pageToken") or "") or None)
+                except ValueError as error:
+                    raise BadRequestError(str(error)) from error
+            chats = [one._asdict() | {"created": one.created.isoformat()} for one in listed]
+            return present({"chats": chats, "nextPageToken": token})
+    raise BadRequestError(f"readChat has a bad position, or listChats has no limit from 1 to {_LISTED_CHATS_MAX}")
+
+
+async def _page_after(chat: Chat, after: str | None) -> Json:
+    records: list[Json | str] = []
+    length = 0
+    async with chat.backend.admission.turn(chat.stream.name):
+        async for record in chat.log.records.read(after):
+            records.append(record._asdict() if record else "restart")
+            length += len(record.text) if record else 0
+            if length >= _PAGE_MIN_LENGTH:
+                break
+    return {"records": records, "more": length >= _PAGE_MIN_LENGTH}
+
+
+async def _ask(chat: Chat, body: Json, key: str | None, answer: Answer, respond: _Respond) -> None:
+    if key and "chatIntent" not in body:
+        raise ChatError("failed", "This page is from version 0.3. Reload it.")
+    request, writer = TurnRequest(body, key), AnswerWriter(chat)
+    try:
+        stored, messages = await chat.change(lambda state: _add_turn(chat, state, request, writer))
+    except BaseException as error:
+        writer.release()
+        if isinstance(error, Exception):
+            chat.backend.client._nodes.spawn(_clean_up(chat, writer, chat_error_of(error)))
+        raise
+    respond(_events(present({"answerId": stored.answer_id, "tab": stored.tab, "store": bool(chat.backend.store)})))
+    waking = chat.backend.client._nodes.spawn(chat.wake())
+    if messages is None:
+        writer.release()
+        return await discard(writer.stream) if writer.is_created else None
+
+    async def chunks() -> AsyncIterator[Any]:
+        given = answer(Turn(chat.key.id, _prompt_of(messages), request.continues or writer.answer_id, body))
+        source = await given if isinstance(given, Awaitable) else given
+        try:
+            async for chunk in source:
+                yield chunk
+        finally:
+            if hasattr(source, "aclose"):
+                await source.aclose()
+
+    try:
+        await writer.write_all(chunks(), request.continues)
+        if writer.has_transient:
+            await asyncio.sleep(_TRANSIENT_KEPT_S)
+    finally:
+        await waking
+        async with logged(f"move the answer of {chat.stream.name}"):
+            if not await chat.move_answer():
+                await discard(writer.stream)
+
+
+async def _add_turn(
+    chat: Chat, known: State, request: TurnRequest, writer: AnswerWriter
+) -> tuple[StoredTurn, tuple[Json, ...] | None] | None:
+    """Returns the turn, with the model's messages if this request has stored it. None means to try again."""
+    if repeated := request.repeated_in(known):
+        return repeated, None
+    previous, is_running = await chat.last_answer(known)
+    state = known.after(previous) if previous and known.has_history else known
+    entry = chat.entry("turn", writer.answer_id, state.title) | present({"hash": request.hash, "tab": request.tab})
+    entry |= request.change_of(state)
+    if chat.log.size + len(dumps(entry).encode()) > chat.backend.chat_max_bytes:
+        raise _too_large(chat.backend.chat_max_bytes)
+    if previous and is_running:
+        await chat.stop(previous["answerId"])
+        return None
+    if previous and known.has_history:
+        if await chat.append(previous):
+            await discard(chat.answer(previous["answerId"]))
+        return None
+    after = state.after(entry)
+    # A title that the user has not chosen follows an edit of the first question.
+    if state.title == title_of(state.messages):
+        entry["title"] = title_of(after.messages)
+    # The answer exists before a page can learn of it, so the writer timeout covers a crash at any later point.
+    await writer.create()
+    return (after.turns[-1], after.messages) if await chat.append(entry) else None
+
+
+async def _clean_up(chat: Chat, writer: AnswerWriter, error: ChatError) -> None:
+    async with logged(f"clean up {writer.stream.name}"):
+        if writer.is_created:
+            # The turn may be stored although its append has failed. A retry then finds a failed answer.
+            await (writer.stream.close("failed") if error.reason == "unavailable" else writer.stream.delete())
+    if error.reason == "quota":
+        # The streams that dead backends have left may be what fills the quota.
+        with contextlib.suppress(Exception):
+            await chat.move_answer()
+
+
+def _prompt_of(messages: tuple[Json, ...]) -> list[Json]:
+    """A copy without the calls whose input was cut off. A model would reject them, because they have no output."""
+    copies: list[Json] = json.loads(dumps(messages))
+    for message in copies:
+        message["parts"] = [
+            one for one in message["parts"] if not is_call(one) or one.get("state") != "input-streaming"
+        ]
+    return copies
+
+
+def _events(accepted: Json | None) -> Response:
+    """A response that stays open until the current task has ended."""
+    work = asyncio.current_task()
+
+    async def events() -> AsyncIterator[str]:
+        if accepted:
+            yield f"data: {dumps({'type': 'data-turn', 'transient': True, 'data': accepted})}\n\n"
+        yield ": writing\n\n"
+        while work and not (await asyncio.wait([work], timeout=_KEEP_ALIVE_S))[0]:
+            yield ": writing\n\n"
+        if work and not work.cancelled() and (error := work.result()):
+            yield f"data: {dumps({'type': 'error', 'errorText': error.reason})}\n\n"
+
+    return StreamingResponse(events(), headers=_EVENT_HEADERS, media_type="text/event-stream")
+
+
+def _response_to(error: ChatError) -> Response:
+    if isinstance(error, BadRequestError):
+        return PlainTextResponse(str(error), error.status)
+    return _json({"chatError": error.reason, "message": str(error)}, error.status)
+
+
+def _json(value: Json, status: int = 200) -> Response:
+    return Response(dumps(value), status, media_type="application/json")
+
+
+def _too_large(chat_max_bytes: int) -> ChatError:
+    limit = f"{chat_max_bytes / 2**20:.3g} MiB"
+    return ChatError("tooLarge", f"This message doesn't fit: a chat holds {limit}. Send less, or start a new chat.")

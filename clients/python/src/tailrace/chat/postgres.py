@@ -1,0 +1,145 @@
+"""Keeps chats in PostgreSQL, in the table that `postgresStore` of the TypeScript client uses.
+
+- Rows never change. A chat's first row has its creation time, and its last row has its title.
+- Each change holds the chat's advisory lock, because a chat that is being created has no row to lock.
+- Nothing outlasts a transaction, so a pooler may run each one on another connection.
+"""
+
+import contextlib
+import re
+from collections.abc import AsyncIterator
+from datetime import datetime, timedelta, timezone
+from typing import Any
+
+from psycopg import AsyncCursor
+from psycopg.rows import tuple_row
+from psycopg.sql import SQL, Identifier
+from psycopg_pool import AsyncConnectionPool
+
+from .._errors import Json
+from ._errors import ChatError
+from ._records import ChatKey, ListedChat, NewRecord
+from ._values import dumps
+
+_EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+_MICROSECOND = timedelta(microseconds=1)
+
+# At a stricter level, a change would see the table as it was before the wait for the lock.
+# The last limit is how long a frozen backend can keep a chat locked.
+_BEGIN = [
+    "set transaction isolation level read committed",
+    "set local lock_timeout = 30000",
+    "set local idle_in_transaction_session_timeout = 20000",
+]
+_CREATE = [
+    """create table {table} (
+         owner text collate "C", chat text collate "C", position integer, tag text not null,
+         created timestamptz not null, title text not null, record text not null,
+         primary key (owner, chat, position))""",
+    "create index {index} on {table} (owner, created, chat) where position = 0",
+]
+_OF_CHAT = "{table} where owner = %(owner)s and chat = %(chat)s"
+# A page has at most 1,000 records, and ends with the one that reaches 1 MiB. `octet_length` loads no large value.
+_READ = f"""
+    select record, (select tag from {_OF_CHAT} and position = 0), (select max(position) from {_OF_CHAT}) from (
+      select position, record, sum(octet_length(record)) over (order by position) - octet_length(record) as start
+      from {_OF_CHAT} and position >= %(offset)s::bigint and position < %(offset)s::bigint + 1000
+    ) sized where start < 1048576 order by position"""
+_APPEND = f"""
+    insert into {{table}} (owner, chat, position, created, title, record, tag)
+    select %(owner)s, %(chat)s, %(offset)s, coalesce(%(created)s, clock_timestamp()), %(title)s, %(text)s, %(tag)s
+    where %(offset)s = (select coalesce(max(position) + 1, 0) from {_OF_CHAT})
+      and (%(offset)s = 0 or %(previous)s = (select tag from {_OF_CHAT} and position = %(offset)s - 1))
+    returning 1"""
+_LIST = """
+    select chat, (select title from {table} where owner = %(owner)s and chat = first_row.chat
+                  order by position desc limit 1), created
+    from {table} first_row where owner = %(owner)s and position = 0 and (created, chat) < (%(created)s, %(chat)s)
+    order by created desc, chat desc limit %(limit)s"""
+
+
+class PostgresStore:
+    """A `store` for `Chats`. It never closes the pool. The table is NAME or SCHEMA.NAME."""
+
+    def __init__(self, pool: AsyncConnectionPool[Any], table: str = "tailrace_chats") -> None:
+        # PostgreSQL cuts names to 63 bytes, and that of the index is 7 longer.
+        if not re.fullmatch(r"(\w{1,63}\.)?\w{1,56}", table, re.ASCII):
+            raise ValueError(f"table is {table!r}: it must be NAME or SCHEMA.NAME, of up to 56 letters, digits and _")
+        parts = table.split(".")
+        self._pool = pool
+        self._names = {"table": Identifier(*parts), "index": Identifier(f"{parts[-1]}_newest")}
+
+    async def create_table(self) -> None:
+        """Creates the table and its index, unless the table exists. Several backends may call it at once."""
+        async with self._locked() as cursor:
+            name = {"name": self._names["table"].as_string()}
+            if not await self._run(cursor, "select 1 where to_regclass(%(name)s) is not null", name):
+                for statement in _CREATE:
+                    await self._run(cursor, statement, {})
+
+    async def read(self, chat: ChatKey, start: int) -> AsyncIterator[str]:
+        first_tag = None
+        while True:
+            rows = await self._query(_READ, _key_of(chat) | {"offset": start})
+            _, tag, last_offset = rows[0] if rows else (None, None, -1)
+            # The chat was deleted between two pages, even if its id is in use again.
+            if first_tag not in (None, tag):
+                raise ChatError("gone")
+            for record, *_ in rows:
+                yield record
+            first_tag, start = tag, start + len(rows)
+            if start > last_offset:
+                return
+
+    async def append(self, chat: ChatKey, offset: int, record: NewRecord) -> bool:
+        key = _key_of(chat)
+        row = {"offset": offset, "created": record.created, "title": _escaped(record.title), "text": record.text}
+        async with self._locked(*key.values()) as cursor:
+            return bool(
+                await self._run(cursor, _APPEND, key | row | {"tag": record.tag, "previous": record.previous_tag})
+            )
+
+    async def delete(self, chat: ChatKey) -> None:
+        async with self._locked(*_key_of(chat).values()) as cursor:
+            await self._run(cursor, f"delete from {_OF_CHAT}", _key_of(chat))
+
+    @contextlib.asynccontextmanager
+    async def _locked(self, *key: str) -> AsyncIterator[AsyncCursor[Any]]:
+        async with self._pool.connection() as connection, connection.transaction():
+            cursor = AsyncCursor(connection, row_factory=tuple_row)
+            await self._run(cursor, "; ".join(_BEGIN), {})
+            lock = {"key": dumps(["tailrace", *key])}
+            await self._run(cursor, "select pg_advisory_xact_lock(hashtextextended(%(key)s, 0))", lock)
+            yield cursor
+
+    async def _query(self, statement: str, values: Json) -> list[Any]:
+        async with self._pool.connection() as connection:
+            return await self._run(AsyncCursor(connection, row_factory=tuple_row), statement, values)
+
+    async def _run(self, cursor: AsyncCursor[Any], statement: str, values: Json) -> list[Any]:
+        await cursor.execute(SQL(statement).format(**self._names), values or None, prepare=False)
+        return await cursor.fetchall() if cursor.description else []
+
+    async def list(self, owner: str, limit: int, page_token: str | None) -> tuple[list[ListedChat], str | None]:
+        match = re.fullmatch(r"(-?\d{1,16}):([^\0\ud800-\udfff]*)", page_token or f"{'9' * 16}:", re.ASCII)
+        if match is None:
+            raise ValueError("pageToken is invalid: pass the nextPageToken of the previous page, or none for the first")
+        before = {"created": _EPOCH + int(match[1]) * _MICROSECOND, "chat": match[2]}
+        rows = await self._query(_LIST, {"owner": _escaped(owner), "limit": limit + 1} | before)
+        chats = [ListedChat(_unescaped(chat), _unescaped(title), created) for chat, title, created in rows[:limit]]
+        if len(rows) <= limit:
+            return chats, None
+        return chats, f"{(chats[-1].created - _EPOCH) // _MICROSECOND}:{_escaped(chats[-1].id)}"
+
+
+def _key_of(chat: ChatKey) -> Json:
+    return {"owner": _escaped(chat.owner), "chat": _escaped(chat.id)}
+
+
+def _escaped(text: str) -> str:
+    """PostgreSQL rejects NUL and unpaired surrogates. Records are JSON, which escapes both."""
+    return re.sub(r"[\\\0\ud800-\udfff]", lambda match: f"\\u{ord(match[0]):04x}", text)
+
+
+def _unescaped(text: str) -> str:
+    return re.sub(r"\\u([0-9a-f]{4})", lambda match: chr(int(match[1], 16)), text)

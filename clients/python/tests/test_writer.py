@@ -1,0 +1,176 @@
+"""A writer's stream has each record once, and always ends."""
+
+import asyncio
+import signal
+import sys
+
+import pytest
+from conftest import ROOT, contents, until
+
+import tailrace
+from tailrace import Client
+
+
+async def test_records_are_batched_and_the_stream_ends_as_done(proxy, stream):
+    values = [str(n) for n in range(20_000)]
+    async with proxy.client.stream(stream.name).writer() as writer:
+        for value in values:
+            await writer.write(value)
+            assert len(writer._buffer) <= 5_000
+    assert (await contents(stream), writer.close_reason) == ((values, "done"), "done")
+    assert proxy.methods.count("Append") <= 5
+    with pytest.raises(RuntimeError, match="outside"):
+        await writer.write("late")
+
+
+async def test_writers_share_requests_and_store_once_although_responses_are_lost(proxy, client, stream):
+    proxy.loses_every = 7
+    values = [str(n) for n in range(40)]
+
+    async def write(name):
+        async with proxy.client.stream(name).writer() as writer:
+            for value in values:
+                await writer.write(value)
+                await asyncio.sleep(0.03)
+        return await contents(client.stream(name))
+
+    assert await asyncio.gather(*(write(f"{stream.name}/{n}") for n in range(4))) == [(values, "done")] * 4
+    assert proxy.losses > 0 and "AppendMany" in proxy.methods
+
+
+async def test_an_exception_keeps_the_records_and_ends_the_stream_as_failed(stream):
+    with pytest.raises(ZeroDivisionError):
+        async with stream.writer() as writer:
+            await writer.write("a")
+            raise ZeroDivisionError
+    assert await contents(stream) == (["a"], "failed")
+
+
+async def test_a_cancellation_ends_the_stream_as_failed_and_goes_on(stream):
+    async def write():
+        async with stream.writer() as writer:
+            await writer.write("a")
+            await asyncio.Event().wait()
+
+    task = asyncio.create_task(write())
+    await anext(stream.read(follow=True, wait_for_stream=60))
+    task.cancel()
+    await asyncio.wait([task])
+    assert (task.cancelled(), await contents(stream, follow=True)) == (True, (["a"], "failed"))
+
+
+@pytest.mark.parametrize("pause_s", [0.01, 3600], ids=["busy", "silent"])
+async def test_a_stop_cancels_the_block(stream, pause_s):
+    async def stop():
+        await anext(stream.read(follow=True))
+        await stream.close("stopped")
+
+    async with stream.writer() as writer:
+        stopping = asyncio.create_task(stop())
+        while True:
+            await writer.write("a")
+            await asyncio.sleep(pause_s)
+    await stopping
+    assert writer.close_reason == "stopped"
+    assert sys.version_info < (3, 11) or asyncio.current_task().cancelling() == 0
+
+
+async def test_a_stop_before_the_start_cancels_the_block_and_another_close_raises(client, stream):
+    await stream.create(writer_timeout=15)
+    await stream.close("stopped")
+    async with stream.writer() as writer:
+        await asyncio.Event().wait()
+    assert writer.close_reason == "stopped"
+    async with (done := client.stream(f"{stream.name}/done")).writer():
+        pass
+    with pytest.raises(tailrace.StreamClosedError) as raised:
+        async with done.writer():
+            pytest.fail("the block runs")
+    assert raised.value.close_reason == "done"
+
+
+async def test_a_deletion_raises_and_the_stream_stays_deleted(stream):
+    with pytest.raises(tailrace.StreamNotFoundError):
+        async with stream.writer() as writer:
+            await stream.delete()
+            await writer.write("a")
+            await asyncio.Event().wait()
+    assert await stream.describe() is None
+
+
+async def test_a_rejected_record_raises_and_leaves_no_hole(stream):
+    with pytest.raises(tailrace.InvalidRequestError):
+        async with stream.writer(content_type="application/json") as writer:
+            await writer.write("not JSON")
+            while True:
+                await writer.write("1")
+                await asyncio.sleep(0.01)
+    assert await contents(stream) == ([], "failed")
+
+
+async def test_a_stream_without_a_timeout_is_written_only_on_request(stream):
+    await stream.append("a")
+    with pytest.raises(tailrace.StreamExistsError, match="timeout=None"):
+        async with stream.writer():
+            pass
+    async with stream.writer(timeout=None) as writer:
+        await writer.write("b")
+    assert await contents(stream) == (["a", "b"], "done")
+
+
+async def test_a_silent_writer_stays_alive_and_a_killed_one_is_abandoned(cluster, client, stream):
+    program = f"""
+import asyncio, os, tailrace
+async def main():
+    client = tailrace.Client({cluster.urls}, token=os.environ["TOKEN"])
+    async with client.stream("{stream.name}/dead").writer(timeout=6):
+        os._exit(0)
+asyncio.run(main())"""
+    env = {"TOKEN": cluster.token, "PYTHONPATH": str(ROOT / "clients/python/src")}
+    async with stream.writer(timeout=3) as writer:
+        assert await (await asyncio.create_subprocess_exec(sys.executable, "-c", program, env=env)).wait() == 0
+        # That takes longer than the timeout of this writer.
+        assert await contents(client.stream(f"{stream.name}/dead"), follow=True) == ([], "abandoned")
+        await writer.write("a")
+    assert await contents(stream) == (["a"], "done")
+
+
+@pytest.mark.parametrize("fault", ["killed", "frozen"])
+@pytest.mark.parametrize("is_silent", [False, True], ids=["busy", "silent"])
+async def test_a_writer_and_its_reader_outlast_their_node(cluster, client, stream, fault, is_silent):
+    written, read = [], []
+    reader = stream.read(follow=True)
+
+    async def follow():
+        async for record in reader:
+            read.append(record.text)
+
+    async def write_until(holds):
+        async def step():
+            written.append(str(len(written)))
+            await writer.write(written[-1])
+            return holds()
+
+        await until(step)
+
+    async with stream.writer(timeout=6) as writer:
+        following = asyncio.create_task(follow())
+        await write_until(lambda: read)
+        url = client._nodes.current
+        with cluster.frozen(*[url] * (fault == "frozen")):
+            if fault == "killed":
+                cluster.signal(url, signal.SIGKILL)
+            if is_silent:
+                await until(lambda: client._nodes.current != url)
+            count = len(written)
+            await write_until(lambda: len(read) > count + 5)
+    await following
+    assert (read, reader.close_reason) == (written, "done")
+
+
+async def test_retries_end_without_a_majority(cluster, client, stream):
+    await stream.append("a")
+    async with Client(cluster.urls[0], token=cluster.token, retry_for=1) as impatient:
+        with cluster.frozen(*cluster.urls[1:]), pytest.raises(tailrace.UnavailableError) as raised:
+            await impatient.stream(stream.name).append("b")
+    assert raised.value.may_be_stored

@@ -1,15 +1,29 @@
-/** `npm run example:ai-chat`: three nodes with authentication, and the chat's server, which restarts if it is killed. */
-import { readFileSync } from "node:fs";
+/**
+ * `npm run example:ai-chat`: three nodes with authentication, and the chat's server, which restarts if it is killed.
+ * With `--python`, the server is examples/fastapi-chat.
+ */
+import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { startNodes } from "./nodes.ts";
+
+const examples = fileURLToPath(new URL("..", import.meta.url));
+const usesPython = process.argv.includes("--python");
+const python = process.env.PYTHON ?? join(examples, "fastapi-chat/.venv/bin/python");
+if (usesPython && !existsSync(python)) {
+  console.error(
+    `Cannot find ${python}. Install the example's packages as docs/reference/python.md says, or set PYTHON.`,
+  );
+  process.exit(1);
+}
 
 const { urls, folder } = await startNodes(3, ["--auth"]);
 const env = {
   PORT: String(await freePorts("127.0.0.1", 1)),
   ...process.env,
   NODES: urls.join(),
+  PAGE: join(folder, "page"),
   BACKEND_KEY: readFileSync(join(folder, "keys/backend.key"), "utf8"),
   SERVICE_KEY: readFileSync(join(folder, "keys/service.key"), "utf8"),
 };
@@ -21,11 +35,17 @@ ${urls.map((url, at) => `  n${at + 1} at ${url}: ${kill(`n${at + 1}`)}`).join("\
 Each node serves the console. Its token is in ${join(folder, "admin.token")}
 `);
 
-const cwd = fileURLToPath(new URL("..", import.meta.url));
+if (usesPython) {
+  const define = { "process.env.NODE_ENV": '"production"' };
+  await Bun.build({ entrypoints: [join(examples, "ai-chat/index.html")], outdir: env.PAGE, minify: true, define });
+}
+const command = usesPython
+  ? [python, "-m", "uvicorn", "app:app", "--app-dir", "fastapi-chat", "--port", env.PORT, "--no-access-log"]
+  : [process.execPath, "--no-env-file", "ai-chat/server.ts"];
 let server: Bun.Subprocess;
 process.once("exit", () => server.kill());
 do {
-  server = Bun.spawn([process.execPath, "--no-env-file", "ai-chat/server.ts"], { cwd, env, stdout: "inherit" });
+  server = Bun.spawn(command, { cwd: examples, env, stdout: "inherit" });
   await Bun.write(join(folder, "backend.pid"), `${server.pid}\n`);
   await server.exited;
 } while (server.signalCode === "SIGKILL");

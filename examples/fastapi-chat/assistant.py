@@ -1,0 +1,22 @@
+import json
+
+from mock_model import mock_model
+from pydantic_ai import Agent, DeferredToolRequests
+from pydantic_ai.ui.vercel_ai import VercelAIAdapter
+
+from tailrace.chat import Turn
+
+model = mock_model  # Swap this line for a real model.
+agent = Agent(model, output_type=[str, DeferredToolRequests])
+
+
+@agent.tool_plain(requires_approval=True)
+def pay(to: str, dollars: int) -> str:
+    """Sends money to a person."""
+    print(f"The mock bank paid ${dollars} to {to}.", flush=True)
+    return "paid"
+
+
+def answer(turn: Turn):
+    request = {"trigger": "submit-message", "id": turn.chat_id, "messages": turn.messages}
+    return VercelAIAdapter(agent, VercelAIAdapter.build_run_input(json.dumps(request)), sdk_version=7).run_stream()

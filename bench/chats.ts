@@ -6,7 +6,7 @@
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { startChild } from "./chats/child.ts";
+import { startChild, startPythonBackend } from "./chats/child.ts";
 import type { PagesLoad, PagesResult } from "./chats/pages.ts";
 import { type System, startNodes, startRelay } from "./chats/systems.ts";
 import { tokensPerS } from "./chats/tokens.ts";
@@ -50,7 +50,7 @@ const searchPrecision = 1.2;
 
 export async function benchChats(parent: string, options: Options): Promise<void> {
   const { commit, idle, json } = options;
-  const onNodes = (side: string, version: { commit?: string }) =>
+  const onNodes = (side: string, version: { commit?: string; isPython?: boolean }) =>
     options.nodes.map((nodes) => ({
       side,
       nodes,
@@ -59,6 +59,7 @@ export async function benchChats(parent: string, options: Options): Promise<void
   const starts: Record<string, { side: string; nodes: number; start(folder: string): Promise<System | undefined> }[]> =
     {
       checkout: onNodes("tailrace", {}),
+      python: onNodes("Python backend", { isPython: true }).filter(({ nodes }) => nodes === 3),
       released: onNodes(previousRelease, { commit }),
       redis: [{ side: "Redis relay", nodes: 3, start: (folder) => startRelay(folder, options.install) }],
     };
@@ -75,7 +76,7 @@ export async function benchChats(parent: string, options: Options): Promise<void
     try {
       await using system = await start(folder);
       if (!system) continue;
-      const version = system.target.kind === "redis" ? system.name : `commit ${commit}`;
+      const version = side === previousRelease ? `commit ${commit}` : system.name;
       if (!systems.has(side)) systems.set(side, { name: side, version, settings: "defaults" });
       const loads = options.loads ?? (nodes === 3 ? [lightChats, usualChats, "most" as const] : [lightChats]);
       for await (const [figure, value, unit] of measureSystem(system, loads, options)) {
@@ -98,7 +99,10 @@ async function* measureSystem(
   { seconds, warmUpS, idle }: Options,
 ): AsyncGenerator<Figure> {
   console.log(`\n${system.name}, after a warm-up of ${warmUpS} s`);
-  await using backend = await startChild("backend.ts", system.target);
+  const { target } = system;
+  await using backend = await (target.kind === "python"
+    ? startPythonBackend(target)
+    : startChild("backend.ts", target));
   // Real pages don't share Bun's limit of 256 requests at once.
   await using pages = await startChild("pages.ts", system.target, { BUN_CONFIG_MAX_HTTP_REQUESTS: "10000" });
   const processes = { system, backend, pages };
@@ -160,12 +164,14 @@ async function measure(
   }));
   const counts = steps.map(({ name, count }) => `${name} ${count.toFixed(3)}`);
   const rate = result.arrived / (chats * tokensPerS * seconds);
+  const answersPerCore = Math.round(1e6 / (ofBackend * tokensPerS));
   const failures = Object.entries(result.failures);
   for (const [error, count] of failures) console.log(`FAILED at ${chats} chats, ${count} times: ${error}`);
   const lines = [
     `${Math.round(100 * rate)} % of the model's rate`,
     `delay, ms: median ${result.p50Ms}, p99 ${result.p99Ms}, first token ${result.firstTokenMs}`,
     `CPU for a token, µs: ${ofNodes}, backend ${ofBackend}, pages ${ofPages}`,
+    `answers that would fill one core of the backend: ${answersPerCore}`,
     ...(counts.length > 0 ? [`for a token: ${counts.join(", ")}`] : []),
     `memory of the largest node, MiB: ${Math.round(Math.max(...system.pids.map(residentBytes)) / 2 ** 20)}`,
   ];

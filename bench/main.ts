@@ -38,7 +38,7 @@ FOLDER, which is removed afterwards. --cluster and --peers are aliases for the p
   --servers standalone,three-nodes, and --data FOLDER, which keeps the filled data folders for later runs.
 - push accepts --seconds N, --loads requests,batches,latency,limited,delayed and --servers standalone,three-nodes.
 - secured accepts --loads decisions,tls,quota,listing,tokens, --users N and --tokens N.
-- chats accepts --servers checkout,released,redis, --nodes N,N, --loads N,N,most (chats at once), --seconds N,
+- chats accepts --servers checkout,python,released,redis, --nodes N,N, --loads N,N,most (chats at once), --seconds N,
   --warm-up SECONDS, --idle N, --commit COMMIT and --install.
 - chat-faults accepts --loads freeze,cut, each with any of -http2, -six and -nginx appended.
 - stored-chats accepts --chats N.

@@ -2,13 +2,14 @@
  * Runs a module of this folder in its own process, so that its CPU time can be measured.
  * @module
  */
-import { fork } from "node:child_process";
+import { fork, spawn } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
+import { downloads } from "../../test/tools/downloads.ts";
 
 /** How the backend and the pages reach the measured system. `sources` is the checkout whose client they use. */
 export type Target =
-  | { readonly kind: "tailrace"; readonly sources: string; readonly urls: string[]; readonly token: string }
+  | { readonly kind: "tailrace" | "python"; readonly sources: string; readonly urls: string[]; readonly token: string }
   | { readonly kind: "redis"; readonly url: string };
 
 export async function startChild(name: string, target: Target, env: Record<string, string> = {}) {
@@ -29,6 +30,27 @@ export async function startChild(name: string, target: Target, env: Record<strin
       child.send(request);
       return reply();
     },
+    async [Symbol.asyncDispose]() {
+      child.kill("SIGKILL");
+      await exited;
+    },
+  };
+}
+
+/** Like `startChild("backend.ts")`. */
+export async function startPythonBackend(target: Target): Promise<Awaited<ReturnType<typeof startChild>>> {
+  await downloads.python.install();
+  const pathOf = (name: string) => fileURLToPath(new URL(name, import.meta.url));
+  const child = spawn(downloads.python.path("bin/python"), [pathOf("backend.py")], {
+    env: { ...process.env, CHATS_TARGET: JSON.stringify(target), PYTHONPATH: pathOf("../../clients/python/src") },
+    stdio: ["ignore", "pipe", "inherit"],
+  });
+  const exited = once(child, "exit");
+  const [url] = await Promise.race([once(child.stdout, "data"), exited.then(() => [])]);
+  if (url === undefined) throw new Error("The process of backend.py has exited");
+  return {
+    pid: child.pid,
+    ask: async <Reply>() => `${url}`.trim() as Reply,
     async [Symbol.asyncDispose]() {
       child.kill("SIGKILL");
       await exited;

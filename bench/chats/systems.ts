@@ -28,6 +28,7 @@ export interface System extends AsyncDisposable {
 interface NodesOptions {
   /** Undefined for this checkout. */
   readonly commit?: string;
+  readonly isPython?: boolean;
   readonly nodes: number;
   readonly idle: number | undefined;
 }
@@ -35,7 +36,8 @@ interface NodesOptions {
 const idleStreamsPerUser = 20;
 const idleTtlMs = 86_400_000;
 
-export async function startNodes(folder: string, { commit, nodes, idle = 0 }: NodesOptions): Promise<System> {
+export async function startNodes(folder: string, options: NodesOptions): Promise<System> {
+  const { commit, isPython, nodes, idle = 0 } = options;
   const sources = commit === undefined ? repository : await unpack(folder, commit);
   const guide = await startGuideCluster({
     ...(nodes === 1 ? oneNode : { ...threeNodes, nodes }),
@@ -54,8 +56,8 @@ export async function startNodes(folder: string, { commit, nodes, idle = 0 }: No
   );
   await backend.close();
   return {
-    name: `${commit ?? "This checkout"} on ${nodes} ${nodes === 1 ? "node" : "nodes"}`,
-    target: { kind: "tailrace", sources, urls: [...cluster.urls], token: backendToken },
+    name: `${commit ?? (isPython ? "The Python backend" : "This checkout")} on ${nodes} ${nodes === 1 ? "node" : "nodes"}`,
+    target: { kind: isPython ? "python" : "tailrace", sources, urls: [...cluster.urls], token: backendToken },
     pids: cluster.nodes.map(({ pid }) => pid),
     tokenOf: async (user, discovers) => (discovers ? backendToken : await guide.tokenOf(user)),
     counts: () => countsOf(guide),

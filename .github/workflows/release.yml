@@ -1,4 +1,4 @@
-# Publishes the version of a tag: executables, image, npm packages and Helm chart, each with a signed attestation of its origin.
+# Publishes the version of a tag: executables, image, npm and Python packages and Helm chart, each with a signed attestation.
 # deploy/README.md says what the repository needs before the first release, and how to verify one.
 name: release
 
@@ -45,6 +45,10 @@ jobs:
             echo "::error::src/base/version.ts doesn't have the version $version of package.json"
             exit 1
           fi
+          if ! grep -qxF "version = \"$version\"" clients/python/pyproject.toml; then
+            echo "::error::clients/python/pyproject.toml doesn't have the version $version of package.json"
+            exit 1
+          fi
           if [[ $GITHUB_EVENT_NAME == push && $GITHUB_REF_NAME != "v$version" ]]; then
             echo "::error::The tag is $GITHUB_REF_NAME, but package.json has the version $version"
             exit 1
@@ -75,6 +79,8 @@ jobs:
         run: |
           npm run build:client
           mv "$(npm pack --silent ./build/tailrace-client)" release/tailrace-client-npm.tgz
+      - name: Build the Python package
+        run: python3 -m venv build/python && build/python/bin/pip wheel -q --no-deps -w release ./clients/python
       - name: Pack the chart
         env:
           VERSION: ${{ steps.names.outputs.version }}

@@ -283,12 +283,14 @@ export class Reconciler {
   /** If a replica without a vote has batches that a recovery or a repair has given up, starts it again empty and returns true. */
   #discardIfLost({ role, log, self }: Group, { id, soleVoter, branches, creation }: StoredStream): boolean {
     const { streams, logger } = this.#options;
+    // A repair of the journal replaces the disk id, and takes uncommitted batches for committed ones.
+    const mayDiffer = (soleVoter ?? branches) !== undefined || log.voters.some((one) => nodeOf(one) === nodeOf(self));
     // rule observer-drops-lost-batches: otherwise it would stay stopped, and never copy the stream again
-    const isLost = (soleVoter ?? branches) !== undefined && role.kind === "stopped" && role.why === diverged;
+    const isLost = mayDiffer && role.kind === "stopped" && role.why === diverged;
     if (!isLost || log.voters.includes(self)) return false;
     this.#start(id, async () => {
       await streams.byId(id)?.log.discard();
-      const what = `The stream "${creation.name}" was recovered without this node: its copy here had records that were given up, and is copied again`;
+      const what = `The stream "${creation.name}" has continued without this node: its copy here had records that were given up, and is copied again`;
       logger.warn({ streamId: id, endIndex: log.end }, what);
     });
     return true;

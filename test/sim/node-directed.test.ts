@@ -539,6 +539,37 @@ directed("a node that joins during a recovery is not excluded", { voters: 3 }, a
   assert.deepEqual((await operator.cure()).cluster.voters, ["a", "b", "c"]);
 });
 
+directed(
+  "a deposed leader's uncommitted batch doesn't outlast the repair of its journal",
+  { voters: 3 },
+  async (stage) => {
+    const { app, operator, scene } = stage;
+    const { cluster, world } = scene;
+    app.feed("s", { count: 3 });
+    await Promise.all(scene.loops);
+    const { stream } = await app.client.services.streams.getStream({ name: "s" });
+    const leader = cluster.machineOf(stream?.replicas?.leader ?? "");
+    const heal = cluster.network.add({ affects: (from, to) => from === leader.address && to !== appAddress });
+    const append = { stream: "s", records: [{ value: Uint8Array.of(1) }] };
+    await assert.rejects(
+      cluster.through(leader.url, ({ services }) => services.log.append(append, { timeoutMs: 300 })),
+    );
+    leader.kill();
+    await leader.switchOff();
+    await world.sleep(5_000);
+    await app.client.stream("s").close();
+    heal();
+    // One of the first frames is corrupt, and the later ones are intact.
+    const { node, content } = present(filesOf(leader, "journal")[0], "the node has a journal");
+    const at = 4_096 + 100;
+    node.corrupt(at, Uint8Array.of((content[at] ?? 0) ^ 1));
+    operator.damaged.add(leader);
+    scene.ledger.hasDamage = true;
+    assert.ok(await operator.commands.repair(leader));
+    leader.switchOn();
+  },
+);
+
 directed("a node that loses its disk at every start never costs the majority", { voters: 3 }, async (stage) => {
   const { app, operator, scene } = stage;
   const machine = scene.cluster.machineOf("c");

@@ -28,7 +28,7 @@ const lateMaxMs = 20_000;
 const retryMs = 1_000;
 
 const target = givenTarget();
-const library = target.kind === "tailrace" ? { ...target, ...(await clientIn(target.sources)) } : undefined;
+const library = target.kind !== "redis" ? { ...target, ...(await clientIn(target.sources)) } : undefined;
 serveParent(runPages);
 
 async function runPages({ api, pages, discovers, startMs, endMs }: PagesLoad) {

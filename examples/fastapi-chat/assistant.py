@@ -1,8 +1,7 @@
-import json
-
 from mock_model import mock_model
 from pydantic_ai import Agent, DeferredToolRequests
 from pydantic_ai.ui.vercel_ai import VercelAIAdapter
+from pydantic_ai.ui.vercel_ai.request_types import SubmitMessage
 
 from tailrace.chat import Turn
 
@@ -18,5 +17,6 @@ def pay(to: str, dollars: int) -> str:
 
 
 def answer(turn: Turn):
-    request = {"trigger": "submit-message", "id": turn.chat_id, "messages": turn.messages}
-    return VercelAIAdapter(agent, VercelAIAdapter.build_run_input(json.dumps(request)), sdk_version=7).run_stream()
+    # An unknown field in one stored message must not fail all later questions.
+    request = SubmitMessage.model_validate({"id": turn.chat_id, "messages": turn.messages}, extra="ignore")
+    return VercelAIAdapter(agent, request, sdk_version=7).run_stream()

@@ -51,7 +51,7 @@ class Cluster:
 
 @pytest.fixture(scope="session")
 def cluster():
-    command = [*COMMAND, "dev", "--nodes", "3", "--port", "0", "--auth"]
+    command = [*COMMAND, "dev", "--nodes", "3", "--port", "0", "--auth", "--push"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as dev:
         try:
             output = ""

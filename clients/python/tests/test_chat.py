@@ -5,6 +5,7 @@ import contextlib
 import json
 import os
 import socket
+from types import SimpleNamespace
 
 import httpx
 import pytest
@@ -34,6 +35,10 @@ class App:
         for word in turn.messages[-1]["parts"][0]["text"].split(" "):
             if word == "raise":
                 raise RuntimeError("secret")
+            if word == "agent":
+                yield SimpleNamespace(model_dump=lambda **_: {"type": "error", "errorText": "secret"})
+            if word == "stray":
+                yield {"type": "text-delta", "id": "unknown", "delta": word}
             if word == "wait":
                 try:
                     await asyncio.Event().wait()
@@ -104,7 +109,7 @@ in_cluster = pytest.mark.parametrize("app", ["cluster"], indirect=True)
 async def test_answers_move_into_the_chat_and_reach_the_model(app):
     first = await app.ask("a 😀 \ud83d")
     await app.ask("c", first)
-    assert await app.texts() == [("a 😀 \ud83d",), ("a😀\ud83d",), ("c",), ("c",)]
+    assert await app.texts() == [("a 😀 \ud83d",), ("a😀\ufffd",), ("c",), ("c",)]
     assert [len(prompt) for prompt in app.prompts] == [1, 3]
     assert await app.streams() == ["live/c_2F1" if app.store else "chats/c_2F1"]
 
@@ -143,10 +148,13 @@ async def test_an_answer_outlasts_its_request_until_a_stop_cancels_the_model(app
 
 
 @in_cluster
-async def test_a_failed_model_keeps_its_text_and_its_secret(app, caplog):
-    await app.ask("a raise")
-    assert await app.texts() == [("a raise",), ("a", "failed")]
-    assert '"errorText":"failed"' in app.events and "secret" not in app.events and "secret" in caplog.text
+@pytest.mark.parametrize(("word", "cause"), [("raise", "secret"), ("agent", "secret"), ("stray", "text-start")])
+async def test_a_failed_model_keeps_its_text_and_only_the_log_has_the_cause(app, caplog, word, cause):
+    await app.ask(f"a {word}")
+    assert await app.texts() == [(f"a {word}",), ("a", "failed")]
+    records, _ = await contents(app.client.stream(f"{app.prefix}chats/c_2F1"))
+    assert '"errorText":"failed"' in app.events and cause in caplog.text
+    assert "secret" not in "".join([app.events, *records])
 
 
 @in_cluster
@@ -220,6 +228,14 @@ async def test_the_page_reads_and_lists_a_store(app):
     turn, answer = (await app.call(readChat={})).json()["records"]
     assert (await app.call(readChat={"after": turn["position"]})).json() == {"records": [answer], "more": False}
     assert (await app.call(readChat={"after": "0@other"})).json()["records"] == ["restart", turn, answer]
+
+
+@with_postgres
+async def test_a_database_that_hangs_makes_the_chat_unavailable(app, monkeypatch):
+    monkeypatch.setattr("tailrace.chat.postgres._CALL_MAX_S", 0.2)
+    async with app.store._pool.connection() as connection:
+        await connection.execute("lock table tailrace_chats")
+        assert await app.ask("a") == 503
 
 
 @with_postgres

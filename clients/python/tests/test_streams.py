@@ -139,3 +139,14 @@ async def test_a_wrong_address_fails_quickly_and_is_named(cluster, stream):
             assert await client.stream(stream.name).append("a") == 0
     with pytest.raises(ValueError, match="like http://"):
         Client("localhost:8400")
+
+
+async def test_a_client_serves_one_event_loop_after_another(cluster, client, stream):
+    other = Client(cluster.urls, token=cluster.token).stream(stream.name)
+    assert [await asyncio.to_thread(asyncio.run, other.append("a")) for _ in range(3)] == [0, 1, 2]
+    await stream.describe()
+    with pytest.raises(RuntimeError, match="two event loops"):
+        await asyncio.to_thread(asyncio.run, stream.append("b"))
+    assert await contents(stream) == (["a"] * 3, None)
+    with pytest.raises(ValueError, match="seconds"):
+        stream.read(wait_for_stream=True)

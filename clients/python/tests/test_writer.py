@@ -101,10 +101,35 @@ async def test_a_deletion_raises_and_the_stream_stays_deleted(stream):
 async def test_a_rejected_record_raises_and_leaves_no_hole(stream):
     with pytest.raises(tailrace.InvalidRequestError):
         async with stream.writer(content_type="application/json") as writer:
-            await writer.write("not JSON")
+            for value in ["1", "2", "3", "not JSON"]:
+                await writer.write(value)
             while True:
-                await writer.write("1")
+                await writer.write("4")
                 await asyncio.sleep(0.01)
+    assert await contents(stream) == (["1", "2", "3"], "failed")
+
+
+async def test_a_stop_ends_a_generator_and_spares_its_consumer(stream):
+    async def tokens():
+        async with stream.writer() as writer:
+            while True:
+                await writer.write("a")
+                yield writer
+
+    async for writer in tokens():
+        await stream.close("stopped")
+        await until(lambda: writer.close_reason)  # noqa: B023
+    assert writer.close_reason == "stopped"
+
+
+async def test_closing_the_client_ends_an_open_writer_as_failed(cluster, stream, monkeypatch):
+    monkeypatch.setattr(tailrace._nodes, "_CLOSE_MAX_S", 2)
+    client = Client(cluster.urls, token=cluster.token)
+    with pytest.raises(tailrace.TailraceError, match="client is closing"):
+        async with client.stream(stream.name).writer():
+            closing = asyncio.create_task(client.aclose())
+            await asyncio.Event().wait()
+    await closing
     assert await contents(stream) == ([], "failed")
 
 

@@ -27,7 +27,7 @@ class Appends:
     def __init__(self, nodes: Nodes) -> None:
         self._nodes = nodes
         self._idle_producers: list[tuple[str, int]] = []
-        self._tick: asyncio.Event | None = None
+        self._tick: asyncio.Future[None] | None = None
         self._open: list[_Waiting] | None = None
         self._open_bytes = 0
 
@@ -41,20 +41,18 @@ class Appends:
             self._idle_producers.append((producer_id, epoch + 1))
 
     async def next_tick(self) -> None:
-        if self._tick is None:
-            self._tick = asyncio.Event()
-            asyncio.get_running_loop().call_later(_TICK_S, self._end_tick, self._tick)
-        await self._tick.wait()
-
-    def _end_tick(self, tick: asyncio.Event) -> None:
-        self._tick = None
-        tick.set()
+        loop = asyncio.get_running_loop()
+        if self._tick is None or self._tick.done() or self._tick.get_loop() is not loop:
+            self._tick = loop.create_future()
+            loop.call_later(_TICK_S, self._tick.set_result, None)
+        await asyncio.shield(self._tick)
 
     async def send_joined(self, request: Json) -> Json:
         """Joins the appends of one turn of the event loop. One that fails there is retried by itself."""
         size = sum(len(record["value"]) + 16 for record in request["records"])
         is_full = self._open_bytes + size > _JOINED_MAX_BYTES
-        if self._open is None or is_full or len(self._open) == _JOINED_MAX_APPENDS:
+        # The end of an event loop may have cancelled the open request.
+        if not self._open or self._open[0][1].done() or is_full or len(self._open) == _JOINED_MAX_APPENDS:
             self._open, self._open_bytes = [], 0
             self._nodes.spawn(self._send_all(self._open))
         result: asyncio.Future[Json | None] = asyncio.get_running_loop().create_future()

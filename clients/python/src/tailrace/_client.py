@@ -57,6 +57,8 @@ class Client:
 
     def stream(self, name: str) -> "Stream":
         """Makes no call."""
+        if not isinstance(name, str):
+            raise TypeError(f"Cannot name a stream with {name!r}. Pass a str")
         return Stream(self._nodes, self._appends, name)
 
     async def list(self, prefix: str = "", *, newest_first: bool = False) -> AsyncIterator[StreamInfo]:
@@ -72,7 +74,7 @@ class Client:
             request["pageToken"] = page["nextPageToken"]
 
     async def aclose(self) -> None:
-        """Gives running writers and chats 5 s to finish, then ends them and the connections."""
+        """Gives running writers and chats 5 s to finish, then closes their streams as failed."""
         await self._nodes.aclose()
 
     async def __aenter__(self) -> "Client":
@@ -93,7 +95,8 @@ class Stream:
         """Creates the stream, and closes it at the end of an `async with`: as done, or as failed after an exception.
 
         If anyone closes the stream as stopped, the block is cancelled, and the code after it runs. Any other end of the
-        stream, and a rejected record, cancel the block too, and raise their error.
+        stream, and a rejected record, cancel the block too, and raise their error. In an async generator, the block
+        ends at its next `write` instead.
 
         Args:
             timeout: If this process dies, the cluster closes the stream as abandoned after this time.
@@ -162,7 +165,10 @@ def settings_of(idle_ttl: Duration | None, writer_timeout: Duration | None, cont
 
 
 def seconds_of(duration: Duration) -> float:
-    return duration.total_seconds() if isinstance(duration, timedelta) else duration
+    seconds = duration.total_seconds() if isinstance(duration, timedelta) else duration
+    if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not seconds >= 0:
+        raise ValueError(f"Cannot use {duration!r} as a duration. Pass a timedelta, or a number of seconds from 0 on")
+    return seconds
 
 
 def _info_of(stream: Json) -> StreamInfo:

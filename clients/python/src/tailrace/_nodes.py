@@ -41,15 +41,27 @@ class Nodes:
         if not self._failed_at:
             raise ValueError("Cannot connect without an address. Pass the URL of a node, such as http://localhost:8400")
         self._token = token
-        self._headers = _headers_with(token) if isinstance(token, str) else None
-        self._renewing = asyncio.Lock()
+        self._headers = _headers_with(token) if token is not None and not callable(token) else None
         self._retry_s = retry_s
         self._has_reached = False
+        self._tls = tls or httpx.create_ssl_context()
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._is_closed = False
+
+    def _bind(self) -> None:
+        """Connections belong to an event loop. After `asyncio.run` has ended one, the next gets its own."""
+        loop = asyncio.get_running_loop()
+        if loop is self._loop:
+            return
+        if self._loop and not self._loop.is_closed():
+            raise RuntimeError("Cannot use a client in two event loops at once. Create one for each loop")
+        self._loop, self._renewing = loop, asyncio.Lock()
         self._tasks: set[asyncio.Task[Any]] = set()
+        self.writers: set[Callable[[Exception], None]] = set()
+        """Ends each open writer."""
         limits = httpx.Limits(max_connections=_CONNECTIONS_MAX, max_keepalive_connections=_CONNECTIONS_MAX)
-        tls = tls or httpx.create_ssl_context()
         # httpx visits each connection of a pool for each request, so long polls get their own pool.
-        self.http, self._polls = (httpx.AsyncClient(verify=tls, limits=limits) for _ in range(2))
+        self.http, self._polls = (httpx.AsyncClient(verify=self._tls, limits=limits) for _ in range(2))
 
     @property
     def current(self) -> str:
@@ -60,6 +72,7 @@ class Nodes:
 
     async def call(self, method: str, request: Json, *, patience_s: float = PATIENCE_S) -> Json:
         """Retries until a node responds with a result or a permanent error."""
+        self._bind()
         begin = time.monotonic()
         causes: dict[str, TailraceError] = {}
         may_be_stored, may_renew, tries = False, callable(self._token), 0
@@ -75,6 +88,8 @@ class Nodes:
                     may_renew = False
                     self._headers = None if self._headers is headers else self._headers
                     continue
+                if isinstance(error, AuthenticationError) and not headers:
+                    error.hint = "Pass token= to Client, or a client certificate in tls="
                 if isinstance(error, UnavailableError):
                     self.leave(url)
                 elif "retryAfterMs" not in error.detail:
@@ -88,6 +103,7 @@ class Nodes:
                 if is_wrong and has_tried_all and elapsed_s > _FIRST_CONTACT_MAX_S:
                     raise _unreachable(causes, may_be_stored) from error
                 if elapsed_s > self._retry_s:
+                    error.hint = error.hint or f"{tries} tries have failed. Check that a majority of the nodes runs"
                     raise
             await asyncio.sleep(pause_s)
             if request.get("producer", {}).get("sequence") == 0 and may_be_stored:
@@ -95,7 +111,7 @@ class Nodes:
 
     async def _post(self, url: str, method: str, request: Json, headers: dict[str, str], patience_s: float) -> Json:
         http = self._polls if request.get("waitMs") else self.http
-        if http.is_closed:
+        if self._is_closed:
             raise TailraceError("Cannot call the cluster: the client is closed. Create a new one")
         upload_s = sum(len(record["value"]) for record in request.get("records", ())) / _UPLOAD_MIN_BYTES_PER_S
         timeout = httpx.Timeout(patience_s + upload_s + request.get("waitMs", 0) / 1000, connect=patience_s)
@@ -136,21 +152,29 @@ class Nodes:
 
     def spawn(self, work: Coroutine[Any, Any, Result]) -> asyncio.Task[Result]:
         """Runs work that outlasts the cancellation of its caller."""
+        self._bind()
         task = asyncio.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task
 
     async def aclose(self) -> None:
+        self._bind()
+        await self._until_idle()
+        for end in list(self.writers):
+            end(TailraceError("Cannot finish the stream: the client is closing", {"todo": "Leave writers first"}))
+        await self._until_idle()
+        self._is_closed = True
+        for task in self._tasks:
+            task.cancel()
+        await self._until_idle()
+        await self.http.aclose()
+        await self._polls.aclose()
+
+    async def _until_idle(self) -> None:
         end = time.monotonic() + _CLOSE_MAX_S
         while self._tasks and time.monotonic() < end:
             await asyncio.wait(self._tasks, timeout=end - time.monotonic())
-        for task in self._tasks:
-            task.cancel()
-        if self._tasks:
-            await asyncio.wait(self._tasks, timeout=_CLOSE_MAX_S)
-        await self.http.aclose()
-        await self._polls.aclose()
 
 
 def _checked(url: str) -> str:
@@ -163,6 +187,8 @@ def _checked(url: str) -> str:
 
 def _headers_with(token: str) -> dict[str, str]:
     """Accepts a token as files and variables have it. httpx would quote an invalid header in its error."""
+    if not isinstance(token, str):
+        raise TypeError(f"Cannot use a token of type {type(token).__name__}. Pass a str")
     match = re.fullmatch(r"""[\s\ufeff"']*(?:Bearer )?([\w.~+/=-]+)[\s"']*""", token, re.ASCII)
     if match is None:
         raise ValueError("Cannot use the token: it is empty, or has spaces or special characters. Copy it again")

@@ -23,6 +23,8 @@ _TOKEN_MAX_LENGTH = 16_384
 
 def encode_name(name: str) -> str:
     """Turns any text, such as a user's id, into the segment of a stream's name that `{sub}` stands for in a rule."""
+    if not isinstance(name, str):
+        raise TypeError(f"Cannot encode a name of type {type(name).__name__}. Pass the id as a str")
     # JavaScript has no other form for a pair of surrogates than the character that it stands for.
     data = name.encode("utf-16", "surrogatepass").decode("utf-16", "surrogatepass").encode("utf-8", "surrogatepass")
     return re.sub(rb"[^a-zA-Z0-9-]", lambda match: b"_%02X" % match[0][0], data).decode() or "_"

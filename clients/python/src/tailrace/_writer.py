@@ -2,14 +2,17 @@
 
 import asyncio
 import contextlib
+import inspect
 import sys
 import time
-from types import TracebackType
+from types import FrameType, TracebackType
 
 from ._appends import Appends, bytes_of, records_of
 from ._errors import (
     CloseReason,
+    InvalidRequestError,
     Json,
+    LimitError,
     PermissionDeniedError,
     StreamClosedError,
     StreamExistsError,
@@ -45,7 +48,7 @@ class Writer:
         self._acknowledged_at = time.monotonic()
         self._sender: asyncio.Task[None] | None = None
         self._block: asyncio.Task[object] | None = None
-        self._has_cancelled = False
+        self._may_cancel = self._has_cancelled = False
         self._earlier_cancels = 0
 
     async def write(self, value: str | bytes) -> None:
@@ -65,6 +68,7 @@ class Writer:
     async def __aenter__(self) -> "Writer":
         if self._block or self._closing:
             raise RuntimeError(f'Cannot enter the writer of stream "{self._name}" twice. Call writer() again')
+        self._may_cancel = not _is_in_generator(inspect.currentframe())
         await self._open()
         if self._error and self.close_reason != "stopped":
             raise self._error
@@ -91,7 +95,7 @@ class Writer:
             return False
         if self.close_reason == "stopped" or (self.close_reason == "done" and not self._error):
             return True
-        raise self._error or TailraceError(f'Cannot finish stream "{self._name}": the client was closed first')
+        raise self._error or TailraceError(f'Cannot finish stream "{self._name}": its sender was cancelled')
 
     async def _open(self) -> None:
         if self._sender or self._error:
@@ -102,7 +106,9 @@ class Writer:
             return self._end(error)
         self._sender = self._nodes.spawn(self._send(stream_id))
         keeper = self._nodes.spawn(self._keep_alive(stream_id, timeout_s))
+        self._nodes.writers.add(self._end)
         self._sender.add_done_callback(lambda _: keeper.cancel())
+        self._sender.add_done_callback(lambda _: self._nodes.writers.discard(self._end))
 
     async def _create(self) -> tuple[str, int]:
         """Returns the stream's id and its writer timeout."""
@@ -132,15 +138,17 @@ class Writer:
         target = {"stream": self._name, "streamId": stream_id}
         try:
             with self._appends.producer() as producer:
-                sequence = 0
+                producer["sequence"] = 0
                 while not self.close_reason:
                     await self._has_work.wait()
-                    if sequence > 0 and not self._closing and self._buffer_bytes < _BUFFER_MAX_BYTES:
+                    if producer["sequence"] > 0 and not self._closing and self._buffer_bytes < _BUFFER_MAX_BYTES:
                         await self._appends.next_tick()
                     if self._error:
                         raise self._error
-                    await self._send_buffer({**target, "producer": {**producer, "sequence": sequence}})
-                    sequence += 1
+                    values, self._buffer, self._buffer_bytes = self._buffer, [], 0
+                    self._has_work.clear()
+                    self._has_room.set()
+                    await self._send_batch(target, producer, values, self._closing)
         except Exception as error:
             self._end(error)
             if not isinstance(error, StreamClosedError | StreamNotFoundError | UnavailableError):
@@ -149,16 +157,19 @@ class Writer:
                     await self._nodes.call("StreamService/CloseStream", close)
                     self.close_reason = "failed"
 
-    async def _send_buffer(self, request: Json) -> None:
-        closing, request["records"] = self._closing, records_of(self._buffer)
-        self._buffer, self._buffer_bytes = [], 0
-        self._has_work.clear()
-        self._has_room.set()
+    async def _send_batch(self, target: Json, producer: Json, values: list[bytes], closing: CloseReason | None) -> None:
+        request = target | {"records": records_of(values)} | ({"producer": dict(producer)} if values else {})
         if closing:
             request |= {"close": True, "closeReason": close_reason_field(closing)}
-        if not request["records"]:
-            del request["producer"]
-        response = await self._appends.send_joined(request)
+        try:
+            response = await self._appends.send_joined(request)
+        except (InvalidRequestError, LimitError) as error:
+            if len(values) < 2 or error.may_be_stored or "retryAfterMs" in error.detail:
+                raise
+            # The batch may be too large for its stream. Otherwise this keeps the records before the rejected one.
+            await self._send_batch(target, producer, values[: len(values) // 2], None)
+            return await self._send_batch(target, producer, values[len(values) // 2 :], closing)
+        producer["sequence"] += 1
         self._acknowledged_at = time.monotonic()
         if closing and close_reason_of(response) != closing:
             message = f'Cannot close stream "{self._name}": it is already closed as {close_reason_of(response)}'
@@ -190,6 +201,14 @@ class Writer:
         self._cancel_block()
 
     def _cancel_block(self) -> None:
-        if self._block:
+        if self._block and self._may_cancel:
             self._has_cancelled = True
             self._block.cancel()
+
+
+def _is_in_generator(enter: FrameType | None) -> bool:
+    """While a generator is at a `yield`, a cancellation would hit its consumer. A context manager would get it back."""
+    block = enter and enter.f_back
+    if block is None or not block.f_code.co_flags & inspect.CO_ASYNC_GENERATOR:
+        return False
+    return block.f_back is None or block.f_back.f_globals.get("__name__") != "contextlib"

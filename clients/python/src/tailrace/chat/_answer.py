@@ -78,9 +78,11 @@ class AnswerWriter(Writer):
 async def _normalized(chunks: AsyncIterable[Any], continues: str | None, answer_id: str) -> AsyncGenerator[Json, None]:
     """Gives the message one id from its first chunk on. Otherwise each replay would add a message."""
     message_id = None
+    open_parts: set[tuple[str, object]] = set()
     try:
         async for given in chunks:
             chunk = _chunk_of(given)
+            _check_delta(chunk, open_parts)
             is_start = chunk["type"] == "start"
             if message_id is None:
                 message_id = continues or (is_start and chunk.get("messageId")) or answer_id
@@ -94,9 +96,22 @@ async def _normalized(chunks: AsyncIterable[Any], continues: str | None, answer_
             await chunks.aclose()
 
 
+def _check_delta(chunk: Json, open_parts: set[tuple[str, object]]) -> None:
+    """The page would drop the rest of the answer."""
+    kind, _, step = chunk["type"].rpartition("-")
+    part, field = (kind, chunk.get("id", chunk.get("toolCallId"))), DELTA_FIELDS.get(chunk["type"])
+    if step == "start":
+        open_parts.add(part)
+    elif field and (part not in open_parts or not isinstance(chunk.get(field), str)):
+        raise ValueError(f'A {kind}-delta needs a str in "{field}", and an earlier {kind}-start with the same id')
+
+
 def _chunk_of(given: Any) -> Json:
     if hasattr(given, "model_dump"):
         given = given.model_dump(mode="json", by_alias=True, exclude_none=True)
+        # Pydantic AI passes on the text of any exception, which is not meant for the user.
+        if given.get("type") == "error":
+            raise RuntimeError(f"The agent has failed: {given.get('errorText')}")
     if not isinstance(given, Mapping) or not isinstance(given.get("type"), str):
         raise TypeError(
             f'answer() must yield chunks of the AI SDK, such as {{"type": "text-delta", …}}, not {type(given)}'

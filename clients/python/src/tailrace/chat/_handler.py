@@ -251,8 +251,9 @@ async def _clean_up(chat: Chat, writer: AnswerWriter, error: ChatError) -> None:
 
 
 def _prompt_of(messages: tuple[Json, ...]) -> list[Json]:
-    """A copy without the calls whose input was cut off. A model would reject them, because they have no output."""
-    copies: list[Json] = json.loads(dumps(messages))
+    """A copy without what would fail each later turn: unpaired surrogates, and calls whose input was cut off."""
+    text = json.dumps(messages, ensure_ascii=False)
+    copies: list[Json] = json.loads(text.encode("utf-16", "surrogatepass").decode("utf-16", "replace"))
     for message in copies:
         message["parts"] = [
             one for one in message["parts"] if not is_call(one) or one.get("state") != "input-streaming"

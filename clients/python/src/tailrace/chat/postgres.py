@@ -5,9 +5,9 @@
 - Nothing outlasts a transaction, so a pooler may run each one on another connection.
 """
 
-import contextlib
+import asyncio
 import re
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from datetime import datetime, timedelta, timezone
 from typing import Any
 
@@ -23,6 +23,8 @@ from ._values import dumps
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 _MICROSECOND = timedelta(microseconds=1)
+_CALL_MAX_S = 35
+"""A little longer than the wait for a lock."""
 
 # At a stricter level, a change would see the table as it was before the wait for the lock.
 # The last limit is how long a frozen backend can keep a chat locked.
@@ -67,15 +69,20 @@ class PostgresStore:
             raise ValueError(f"table is {table!r}: it must be NAME or SCHEMA.NAME, of up to 56 letters, digits and _")
         parts = table.split(".")
         self._pool = pool
+        self._calls: set[asyncio.Task[list[Any]]] = set()
         self._names = {"table": Identifier(*parts), "index": Identifier(f"{parts[-1]}_newest")}
 
     async def create_table(self) -> None:
         """Creates the table and its index, unless the table exists. Several backends may call it at once."""
-        async with self._locked() as cursor:
+
+        async def create(cursor: AsyncCursor[Any]) -> list[Any]:
             name = {"name": self._names["table"].as_string()}
             if not await self._run(cursor, "select 1 where to_regclass(%(name)s) is not null", name):
                 for statement in _CREATE:
                     await self._run(cursor, statement, {})
+            return []
+
+        await self._call(create, lock=[])
 
     async def read(self, chat: ChatKey, start: int) -> AsyncIterator[str]:
         first_tag = None
@@ -94,27 +101,37 @@ class PostgresStore:
     async def append(self, chat: ChatKey, offset: int, record: NewRecord) -> bool:
         key = _key_of(chat)
         row = {"offset": offset, "created": record.created, "title": _escaped(record.title), "text": record.text}
-        async with self._locked(*key.values()) as cursor:
-            return bool(
-                await self._run(cursor, _APPEND, key | row | {"tag": record.tag, "previous": record.previous_tag})
-            )
+        tags = {"tag": record.tag, "previous": record.previous_tag}
+        return bool(await self._query(_APPEND, key | row | tags, lock=[*key.values()]))
 
     async def delete(self, chat: ChatKey) -> None:
-        async with self._locked(*_key_of(chat).values()) as cursor:
-            await self._run(cursor, f"delete from {_OF_CHAT}", _key_of(chat))
+        await self._query(f"delete from {_OF_CHAT}", _key_of(chat), lock=[*_key_of(chat).values()])
 
-    @contextlib.asynccontextmanager
-    async def _locked(self, *key: str) -> AsyncIterator[AsyncCursor[Any]]:
-        async with self._pool.connection() as connection, connection.transaction():
-            cursor = AsyncCursor(connection, row_factory=tuple_row)
-            await self._run(cursor, "; ".join(_BEGIN), {})
-            lock = {"key": dumps(["tailrace", *key])}
-            await self._run(cursor, "select pg_advisory_xact_lock(hashtextextended(%(key)s, 0))", lock)
-            yield cursor
+    async def _query(self, statement: str, values: Json, lock: list[str] | None = None) -> list[Any]:
+        return await self._call(lambda cursor: self._run(cursor, statement, values), lock)
 
-    async def _query(self, statement: str, values: Json) -> list[Any]:
-        async with self._pool.connection() as connection:
-            return await self._run(AsyncCursor(connection, row_factory=tuple_row), statement, values)
+    async def _call(
+        self, work: Callable[[AsyncCursor[Any]], Awaitable[list[Any]]], lock: list[str] | None
+    ) -> list[Any]:
+        async def transact() -> list[Any]:
+            async with self._pool.connection() as connection, connection.transaction():
+                cursor = AsyncCursor(connection, row_factory=tuple_row)
+                if lock is not None:
+                    await self._run(cursor, "; ".join(_BEGIN), {})
+                    key = {"key": dumps(["tailrace", *lock])}
+                    await self._run(cursor, "select pg_advisory_xact_lock(hashtextextended(%(key)s, 0))", key)
+                return await work(cursor)
+
+        # Even a cancelled query waits for the server. The pool's size limits the number of such tasks.
+        task = asyncio.create_task(transact())
+        self._calls.add(task)
+        task.add_done_callback(self._calls.discard)
+        try:
+            if not (await asyncio.wait([task], timeout=_CALL_MAX_S))[0]:
+                raise TimeoutError(f"PostgreSQL has not responded for {_CALL_MAX_S} s")
+            return task.result()
+        finally:
+            task.cancel()
 
     async def _run(self, cursor: AsyncCursor[Any], statement: str, values: Json) -> list[Any]:
         await cursor.execute(SQL(statement).format(**self._names), values or None, prepare=False)

@@ -284,7 +284,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
     const { driver, sweep, clock } = this.#options;
     const meta = driver.core.group(metaGroup);
     // The leader needs a few seconds to miss the voter on this node's earlier disk, which may have been its majority.
-    if (role === "voter" && meta && isLed(meta) && !meta.log.voters.includes(meta.self)) {
+    if (role === "voter" && meta && !meta.log.voters.includes(meta.self)) {
       const isReplacing = nodesOf(meta.log.voters).includes(driver.options.node);
       if (isReplacing) return { stream: metaName, reason: "catching_up", streams: 1 };
     }

@@ -570,6 +570,25 @@ directed(
   },
 );
 
+directed(
+  "the status tells that a wiped disk and a corrupt catalogue cost the majority",
+  { voters: 3 },
+  async (stage) => {
+    const { app, operator, scene } = stage;
+    app.feed("s", { count: 3 });
+    await Promise.all(scene.loops);
+    const [wiped, corrupted] = [scene.cluster.machineOf("b"), scene.cluster.machineOf("c")];
+    await Promise.all([wiped.switchOff(), corrupted.switchOff()]);
+    operator.wipe(wiped);
+    await corrupt(stage, corrupted, "_meta", 0.5);
+    wiped.switchOn();
+    corrupted.switchOn();
+    await scene.world.sleep(20_000);
+    const findings = findingsOf(present(await operator.commands.status(), "a node answers"), Date.now());
+    assert.match(JSON.stringify(findings), /no vote meanwhile: b, c.*--alone.*still intact: a\)/);
+  },
+);
+
 directed("a node that loses its disk at every start never costs the majority", { voters: 3 }, async (stage) => {
   const { app, operator, scene } = stage;
   const machine = scene.cluster.machineOf("c");

@@ -133,6 +133,17 @@ function quorum(overview: Overview, nowMs: number): Finding[] {
   if (hasLeader(overview)) return unconfirmedLeader(overview);
   const up = voters.length - missingVoters(overview).length;
   const what = `The cluster has no leader, though ${up} of ${voters.length} voters are up`;
+  // A corrupt catalogue is copied again on the same disk, and the new copy needs a leader to get a vote.
+  const copying = upServers(overview).flatMap(({ id, lag }) =>
+    voters.includes(id) && lag?.stream === metaName && lag.batches === undefined ? id : [],
+  );
+  const intact = voters.filter((id) => !missingVoters(overview).includes(id) && !copying.includes(id));
+  if (2 * intact.length <= voters.length) {
+    const down = voters.filter((id) => !isRunning(overview, id));
+    const start = down.length > 0 ? `Start ${listed(down)} with the same data` : "Check again in a minute";
+    const why = `These nodes are copying the catalogue again, and have no vote meanwhile: ${listed(copying)}`;
+    return [problem(`${what}. ${why}`, `${start}. ${aloneAdvice("the votes is lost for good", intact)}`)];
+  }
   const isDegraded = overview.servers.some(({ isVoter, health }) => isVoter && health === ServerHealth.DEGRADED);
   const cause = isDegraded ? "see the degraded nodes" : "the voters can't reach each other's peer ports";
   return [problem(what, `Check again in a few seconds. If this persists, ${cause}`)];
@@ -167,11 +178,17 @@ function noMajority(overview: Overview, nowMs: number): Finding {
     voters.length - replaced.length >= needed
       ? `Start ${listed(down)} with the same data, and nothing is lost`
       : `A new disk can't vote until a majority admits it, so waiting doesn't help. Start ${listed(missing)} with the earlier data, and nothing is lost`;
-  const survivors = intact.length > 0 ? ` (still intact: ${listed(intact)})` : "";
   return problem(
     `The cluster has no majority: ${intact.length} of ${voters.length} voters ${up}, and ${needed} ${needed === 1 ? "is" : "are"} needed. Missing: ${which.join(", ")}`,
-    `${start}. Only if a majority of the disks is permanently lost, stop all nodes, copy their folders, and run "tailrace repair DIR --alone --save-plan plan.json" ` +
-      `on the most complete one${survivors}. Records that this folder lacks are lost: see "A majority is lost" in docs/reference/cluster-recovery.md`,
+    `${start}. ${aloneAdvice("the disks is permanently lost", intact)}`,
+  );
+}
+
+function aloneAdvice(condition: string, intact: readonly string[]): string {
+  const survivors = intact.length > 0 ? ` (still intact: ${listed(intact)})` : "";
+  return (
+    `Only if a majority of ${condition}, stop all nodes, copy their folders, and run "tailrace repair DIR --alone --save-plan plan.json" ` +
+    `on the most complete one${survivors}. Records that this folder lacks are lost: see "A majority is lost" in docs/reference/cluster-recovery.md`
   );
 }
 

@@ -17,6 +17,14 @@ def pay(to: str, dollars: int) -> str:
 
 
 def answer(turn: Turn):
-    # An unknown field in one stored message must not fail all later questions.
-    request = SubmitMessage.model_validate({"id": turn.chat_id, "messages": turn.messages}, extra="ignore")
+    # One stored message that Pydantic AI rejects would fail all later questions.
+    messages = [plain(message) if message["role"] == "user" else message for message in turn.messages]
+    request = SubmitMessage.model_validate({"id": turn.chat_id, "messages": messages}, extra="ignore")
     return VercelAIAdapter(agent, request, sdk_version=7).run_stream()
+
+
+def plain(question):
+    """Keeps the texts and files, which `handle_chat` has checked."""
+    fields = {"text": ["type", "text"], "file": ["type", "mediaType", "url"]}
+    known = [part for part in question["parts"] if part["type"] in fields]
+    return {**question, "parts": [{name: str(part.get(name)) for name in fields[part["type"]]} for part in known]}

@@ -193,7 +193,7 @@ describe("the FastAPI example", needs(downloads.python), () => {
         await chat.sendMessage();
       };
       const questions = ["Count to 2 😀", "Pay Ann $1", "Recall", "Pay Joe $2"];
-      const parts = [{ type: "text" as const, text: "Count to 2 😀", unknown: "\ud83d" }];
+      const parts = [{ type: "text" as const, text: "Count to 2 😀", unknown: "\ud83d", state: "odd" as "done" }];
       assert.equal(await step((chat) => chat.sendMessage({ parts })), "1 2");
       await ask("Pay Ann $1");
       assert.equal(await step(approve), "The money is on its way.");

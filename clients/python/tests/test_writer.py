@@ -1,6 +1,7 @@
 """A writer's stream has each record once, and always ends."""
 
 import asyncio
+import contextlib
 import signal
 import sys
 
@@ -78,7 +79,7 @@ async def test_a_stop_cancels_the_block(stream, pause_s):
 async def test_a_stop_before_the_start_cancels_the_block_and_another_close_raises(client, stream):
     await stream.create(writer_timeout=15)
     await stream.close("stopped")
-    async with stream.writer() as writer:
+    async with wrapped(stream.writer()) as writer:
         await asyncio.Event().wait()
     assert writer.close_reason == "stopped"
     async with (done := client.stream(f"{stream.name}/done")).writer():
@@ -109,9 +110,16 @@ async def test_a_rejected_record_raises_and_leaves_no_hole(stream):
     assert await contents(stream) == (["1", "2", "3"], "failed")
 
 
-async def test_a_stop_ends_a_generator_and_spares_its_consumer(stream):
+@contextlib.asynccontextmanager
+async def wrapped(writer):
+    async with contextlib.AsyncExitStack() as stack:
+        yield await stack.enter_async_context(writer)
+
+
+@pytest.mark.parametrize("wrap", [lambda writer: writer, wrapped], ids=["direct", "wrapped"])
+async def test_a_stop_ends_a_generator_and_spares_its_consumer(stream, wrap):
     async def tokens():
-        async with stream.writer() as writer:
+        async with wrap(stream.writer()) as writer:
             while True:
                 await writer.write("a")
                 yield writer

@@ -206,9 +206,12 @@ class Writer:
             self._block.cancel()
 
 
-def _is_in_generator(enter: FrameType | None) -> bool:
-    """While a generator is at a `yield`, a cancellation would hit its consumer. A context manager would get it back."""
-    block = enter and enter.f_back
-    if block is None or not block.f_code.co_flags & inspect.CO_ASYNC_GENERATOR:
-        return False
-    return block.f_back is None or block.f_back.f_globals.get("__name__") != "contextlib"
+def _is_in_generator(frame: FrameType | None) -> bool:
+    """While a generator is at a `yield`, a cancellation would hit its consumer. Context managers are transparent."""
+
+    def is_plumbing(one: FrameType | None) -> bool:
+        return one is not None and (one.f_code.co_name == "__aenter__" or one.f_globals.get("__name__") == "contextlib")
+
+    while frame and (is_plumbing(frame) or is_plumbing(frame.f_back)):
+        frame = frame.f_back
+    return frame is not None and bool(frame.f_code.co_flags & inspect.CO_ASYNC_GENERATOR)

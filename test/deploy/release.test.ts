@@ -34,17 +34,21 @@ test("each platform's executable is tried before it is published", () => {
   );
 });
 
-for (const { tag, manifest, source, channel } of [
+for (const { tag, manifest, source, python = manifest, channel } of [
   { tag: "v1.2.3", manifest: "1.2.3", source: "1.2.3", channel: "latest" },
   { tag: "v1.2.3-rc.1", manifest: "1.2.3-rc.1", source: "1.2.3-rc.1", channel: "next" },
   { tag: "v1.2.4", manifest: "1.2.3", source: "1.2.3", channel: undefined },
   { tag: "v1.2.3", manifest: "1.2.3", source: "1.2.3-dev", channel: undefined },
+  { tag: "v1.2.3", manifest: "1.2.3", source: "1.2.3", python: "1.2.2", channel: undefined },
 ]) {
-  test(`the tag ${tag} with the versions ${manifest} and ${source} is ${channel ?? "rejected"}`, { timeout }, () => {
+  const versions = `${manifest}, ${source} and ${python}`;
+  test(`the tag ${tag} with the versions ${versions} is ${channel ?? "rejected"}`, { timeout }, () => {
     const versionFile = fs.readFileSync(path.join(root, "src/base/version.ts"), "utf8");
     fs.mkdirSync(path.join(folder, "src/base"), { recursive: true });
     fs.writeFileSync(path.join(folder, "src/base/version.ts"), versionFile.replace(/"\d[^"]*"/, `"${source}"`));
     fs.writeFileSync(path.join(folder, "package.json"), JSON.stringify({ version: manifest }));
+    fs.mkdirSync(path.join(folder, "clients/python"), { recursive: true });
+    fs.writeFileSync(path.join(folder, "clients/python/pyproject.toml"), `[project]\nversion = "${python}"\n`);
     const output = path.join(folder, "output");
     fs.writeFileSync(output, "");
     const env = {

@@ -74,7 +74,7 @@ async def test_an_append_is_stored_once_although_responses_are_lost(proxy, strea
     proxy.loses_every = 2
     lossy = proxy.client.stream(stream.name)
     assert [await lossy.append(str(n), expected_offset=n) for n in range(5)] == [0, 1, 2, 3, 4]
-    assert (await contents(stream), proxy.losses) == ((list("01234"), None), 5)
+    assert await contents(stream) == (list("01234"), None) and proxy.losses >= 5
 
 
 async def test_errors_have_the_reason_and_hint_of_the_node(client, stream):

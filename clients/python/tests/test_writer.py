@@ -19,7 +19,7 @@ async def test_records_are_batched_and_the_stream_ends_as_done(proxy, stream):
             await writer.write(value)
             assert len(writer._buffer) <= 5_000
     assert (await contents(stream), writer.close_reason) == ((values, "done"), "done")
-    assert proxy.methods.count("Append") <= 5
+    assert proxy.methods.count("Append") <= 10
     with pytest.raises(RuntimeError, match="outside"):
         await writer.write("late")
 

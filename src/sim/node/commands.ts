@@ -7,6 +7,7 @@ import { ownerKey } from "../../archive/owner.ts";
 import { isBackupFailure } from "../../backup/backup-error.ts";
 import { chooseBackup } from "../../backup/choice.ts";
 import { expiryWarnings } from "../../backup/expiry.ts";
+import { restoreAdvice } from "../../backup/restore-advice.ts";
 import { restoreFolder } from "../../backup/restore-folder.ts";
 import { findArchive, strandedWarnings } from "../../backup/stranded.ts";
 import { isRefused } from "../../base/http2-errors.ts";
@@ -39,7 +40,7 @@ const commandMaxMs = 60_000;
 export class Commands {
   /** A repair has said so, and how to adopt the archive all the same. */
   isArchiveIdLost = false;
-  /** The last line of the latest repair. */
+  /** The next step that the latest repair or restore has printed. */
   nextStep = "";
   readonly #scene: Scene;
   readonly #random: SimRandom;
@@ -178,9 +179,11 @@ export class Commands {
     const notify = (message: string) => world.trace?.(`    ${message}`);
     const part = this.#random.pick(["largest", "first", "last"] as const);
     await this.#repeatIfKilled(machine, `$ restore on ${machine.name}`, {
+      prepare: async () => {
+        // The killed run was complete, but has printed nothing. The next one asks for an empty folder.
+        if (machine.hasData) machine.insertDisk();
+      },
       run: async (host) => {
-        // The killed run was complete.
-        if (machine.hasData) return;
         const store = cluster.archive.clientOf(host.clock);
         const chosen = await chooseBackup(store, {}, notify);
         const archive = await findArchive(store, chosen, undefined, () => store);
@@ -198,7 +201,9 @@ export class Commands {
           withProgress: (work) => work(noTally),
         });
         const stranded = archive ? await strandedWarnings(store, restored.manifest) : [];
-        for (const warning of [...expiryWarnings(restored.expiring), ...stranded]) notify(warning);
+        const { start, hints, next } = restoreAdvice(restored, { place: "archive" });
+        for (const line of [...expiryWarnings(restored.expiring), ...stranded, ...hints]) notify(line);
+        this.nextStep = `${start}. ${next}`;
       },
     });
     world.count("a backup was restored");

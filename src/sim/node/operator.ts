@@ -121,6 +121,9 @@ export class Operator {
     } else {
       best.insertDisk();
       await this.commands.restore(best);
+      this.#expectNext(
+        /let nodes with empty folders join that node.*start the node, and run "tailrace cluster status"/,
+      );
     }
     const others = members.filter((machine) => machine !== best);
     for (const machine of others) machine.insertDisk();

@@ -15,6 +15,7 @@ import { consumersName } from "../model/stream-name.ts";
 import { type StreamSettings, settingsInUse, withPrefix } from "../model/stream-settings.ts";
 import {
   type ChosenVoters,
+  chosenOf,
   fromChosen,
   fromCreated,
   fromFork,
@@ -323,9 +324,7 @@ export const changeKinds = {
     field: "votersChosen",
     toMessage: (chosen: ChosenVoters) => toChosen(chosen),
     fromMessage: fromChosen,
-    apply: ({ added, removed, lostDisks, excluded = [] }) => ({
-      chosen: { added, removed, lostDisks, ...(excluded.length > 0 && { excluded }) },
-    }),
+    apply: (chosen) => ({ chosen: chosenOf(chosen) }),
     // A rebuilt catalogue has one voter.
     salvage: { resets: { chosen: noneChosen } },
   }),

@@ -38,10 +38,11 @@ export async function excludeAllBut(
   const { answers, silent } = surveyed;
   const running = new Set([...answers.values()].map(({ disk }) => disk));
   for (const node of silent) if (context.voters().includes(node)) await revokeVote(context, node, true);
-  const record = ({ excluded = [], ...chosen }: ChosenVoters): ChosenVoters => ({
+  const record = ({ excluded = [], observers = [], ...chosen }: ChosenVoters): ChosenVoters => ({
     ...chosen,
     lostDisks: [...new Set([...chosen.lostDisks, ...knownDisks.filter((disk) => !running.has(disk))])],
     excluded: chosen.removed.filter((node) => excluded.includes(node) || silent.includes(node)),
+    observers: observers.filter((node) => !silent.includes(node)),
   });
   await context.committed(what, meta.chooseVoters(record), hint);
 }

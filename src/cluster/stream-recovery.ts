@@ -82,8 +82,7 @@ async function firstScan(recovery: Recovery): Promise<Scan> {
   const { context, named } = recovery;
   // Right after its start, gossip doesn't know all nodes yet.
   const isKnown = (node: NodeId) => context.members().some(({ id, state }) => id === node && state !== "suspect");
-  const { removed } = context.streams.catalogue.facts.chosen;
-  await context.until(() => named.every((node) => isKnown(node) || removed.includes(node)), gossipMaxMs);
+  await context.until(() => named.every((node) => isKnown(node) || isListed(context, node)), gossipMaxMs);
   let found = await scan(recovery, []);
   await context.until(async () => {
     if (found.late.length === 0 && !found.lost.some(({ isPending }) => isPending)) return true;
@@ -92,6 +91,12 @@ async function firstScan(recovery: Recovery): Promise<Scan> {
   });
   if (found.late.length > 0) throw notReported(found.late);
   return found;
+}
+
+/** Whether the catalogue lists the node as removed or as an observer. Gossip may have forgotten it. */
+function isListed({ streams }: AdminContext, node: NodeId): boolean {
+  const { removed, observers = [] } = streams.catalogue.facts.chosen;
+  return removed.includes(node) || observers.includes(node);
 }
 
 /** @param decidedEnd The index of the catalogue after the last decision. A node must know whether it was chosen. */
@@ -117,7 +122,7 @@ function checkNames(recovery: Recovery, first: Scan): void {
   for (const node of named) {
     const member = context.members().find(({ id }) => id === node);
     // No log needs to name the disks of these nodes.
-    if (member?.role === "observer" || context.streams.catalogue.facts.chosen.removed.includes(node)) continue;
+    if (member?.role === "observer" || isListed(context, node)) continue;
     const disks = known.filter((disk) => disk.startsWith(`${node}/`));
     if (disks.length === 0 && member === undefined)
       throw invalidField(

@@ -27,9 +27,9 @@ export interface SurveyScope {
 export async function survey(context: AdminContext, scope: SurveyScope = {}): Promise<Survey> {
   const { named = [], absent = [], catalogueEnd = 0 } = scope;
   const { facts, placement } = context.streams.catalogue;
-  const { removed, excluded = [] } = facts.chosen;
-  // Gossip doesn't know the voters that have been down since the others started.
-  const needed = new Set([...context.voters(), ...placement.loads.keys(), ...named]);
+  const { removed, excluded = [], observers = [] } = facts.chosen;
+  // rule survey-includes-known-observers: gossip doesn't know the nodes that have been down since the others started
+  const needed = new Set([...context.voters(), ...placement.loads.keys(), ...observers, ...named]);
   // rule survey-includes-removed-nodes: one may have stopped before its streams had moved
   const nodes = [...new Set([...context.members().map(({ id }) => id), ...needed, ...removed])].sort();
   const answers = new Map<NodeId, NodeCopies>();

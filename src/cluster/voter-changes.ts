@@ -50,7 +50,7 @@ export async function revokeVote(context: AdminContext, node: NodeId, force: boo
   const { streams, self } = context;
   const meta = context.meta(what);
   const isVoter = context.voters().includes(node);
-  if (!isVoter) context.member(node);
+  if (!isVoter && !streams.catalogue.facts.chosen.observers?.includes(node)) context.member(node);
   const remaining = meta.log.voters.filter((voter) => nodeOf(voter) !== node);
   if (remaining.length === 0) throw rejected(what, "it is the only voter", "Add another voter first");
   if (isVoter && !force) checkMajority(what, meta, remaining);
@@ -68,9 +68,14 @@ export async function revokeVote(context: AdminContext, node: NodeId, force: boo
 /** Moves a node to one of the lists. */
 function choose(node: NodeId, list: "added" | "removed"): (chosen: ChosenVoters) => ChosenVoters {
   const without = (nodes: readonly NodeId[]) => nodes.filter((other) => other !== node);
-  return ({ added, removed, lostDisks, excluded }) => {
-    const others = { added: without(added), removed: without(removed), lostDisks };
-    return { ...others, [list]: [...others[list], node], ...(excluded && { excluded: without(excluded) }) };
+  return ({ added, removed, lostDisks, excluded = [], observers = [] }) => {
+    const others = {
+      added: without(added),
+      removed: without(removed),
+      excluded: without(excluded),
+      observers: without(observers),
+    };
+    return { ...others, lostDisks, [list]: [...others[list], node] };
   };
 }
 

@@ -43,7 +43,7 @@ function leaderOf(count: number, nodes: readonly string[], isDeleting = false) {
       ...options,
       streams: {
         catalogue,
-        meta: { append: async (change) => apply(change) },
+        meta: { append: async (change) => apply(change), chooseVoters: () => assert.fail("no node is an observer") },
         delete: async (_name, id = 0) => {
           await Promise.resolve();
           apply({ kind: "deleted", id });

@@ -1,5 +1,5 @@
 /**
- * The duties of the leader of `_meta`: it completes deletions, and updates placements (`rebalance.ts`).
+ * The duties of the leader of `_meta`: it completes deletions, updates placements (`rebalance.ts`), and lists the observers.
  * While neither the catalogue nor the cluster changes, a round visits no stream.
  * @module
  */
@@ -13,10 +13,11 @@ import type { Group } from "../raft/group.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
-import { metaGroup } from "../stream/meta-log.ts";
+import { type MetaLog, metaGroup } from "../stream/meta-log.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import { splitCreation } from "../wire/split-creation.ts";
 import { replicaCount } from "./candidates.ts";
+import { nextObservers } from "./known-observers.ts";
 import { nodesOf } from "./nodes-of.ts";
 import { evenLeaders, type PlacedGroup, rebalance } from "./rebalance.ts";
 import { ReplicationFactors } from "./replication-factors.ts";
@@ -24,7 +25,7 @@ import { ReplicationFactors } from "./replication-factors.ts";
 export interface MetaLeaderOptions {
   readonly driver: RaftDriver;
   readonly streams: Pick<LocalStreams, "catalogue" | "delete"> & {
-    readonly meta: { append(change: MetaChange): Promise<unknown> };
+    readonly meta: Pick<MetaLog, "chooseVoters"> & { append(change: MetaChange): Promise<unknown> };
   };
   readonly membership: MemberList;
   readonly clock: Clock;
@@ -86,6 +87,7 @@ export class MetaLeader {
   /** The latest voters for which all streams were placed, and the catalogue's end at that time. */
   #placed: { readonly voters: string; readonly end: number } | undefined;
   #isPlacing = false;
+  #isListing = false;
   #isLeader = false;
 
   /** @param failed Receives the errors of background work, which a later round retries. */
@@ -113,6 +115,7 @@ export class MetaLeader {
     }
     this.#isLeader = true;
     this.#completeDeletions();
+    this.#listObservers(members);
     this.#factors.poll(this.#options.streams.catalogue);
     if (!this.#isPlacing && meta.log.votersAreCommitted) this.#place(meta, (node) => up.has(node));
   }
@@ -140,6 +143,21 @@ export class MetaLeader {
     this.#placed = undefined;
     this.#change.cluster = "";
     this.#factors.forget();
+  }
+
+  #listObservers(members: readonly Member[]): void {
+    const { catalogue, meta } = this.#options.streams;
+    if (this.#isListing || !nextObservers(catalogue.facts.chosen.observers ?? [], members)) return;
+    this.#isListing = true;
+    meta
+      .chooseVoters(({ observers = [], ...chosen }) => ({
+        ...chosen,
+        observers: nextObservers(observers, members) ?? observers,
+      }))
+      .catch((error: unknown) => this.#failed("listing the observers", error))
+      .finally(() => {
+        this.#isListing = false;
+      });
   }
 
   #place(meta: Group, alive: (node: NodeId) => boolean): void {

@@ -76,7 +76,7 @@ describe("Reconciler", () => {
         streams: {
           catalogue: catalogueOf([]),
           reconcile,
-          meta: { append: never },
+          meta: { append: never, chooseVoters: never },
           byId: () => undefined,
           delete: never,
           caughtUp: never,
@@ -117,7 +117,7 @@ describe("a replica of a stream that was moved away", () => {
       votersWanted: 3,
       streams: {
         catalogue,
-        meta: { append: never },
+        meta: { append: never, chooseVoters: never },
         delete: never,
         reconcile: async () => {},
         caughtUp: never,
@@ -176,7 +176,7 @@ test("rounds skip an idle group that is in place, until it is stepped or moved",
     votersWanted: 3,
     streams: {
       catalogue,
-      meta: { append: never },
+      meta: { append: never, chooseVoters: never },
       delete: never,
       reconcile: async () => {},
       caughtUp: never,
@@ -246,7 +246,7 @@ test("a replica becomes the sole voter only after the catalogue has caught up, b
     votersWanted: 3,
     streams: {
       catalogue: catalogueOf([stream]),
-      meta: { append: never },
+      meta: { append: never, chooseVoters: never },
       delete: never,
       reconcile: async () => {},
       byId: (id) => ({ log: { forceSoleVoter: async () => void forced.push(id), discard: async () => {} } }) as never,
@@ -291,7 +291,7 @@ describe("a replica of the catalogue without a leader", () => {
       votersWanted: 3,
       streams: {
         catalogue: catalogueOf([]),
-        meta: { append: never },
+        meta: { append: never, chooseVoters: never },
         delete: never,
         reconcile: async () => {},
         byId: () => undefined,
@@ -344,7 +344,7 @@ describe("a stream whose only copy is on c, which was removed", () => {
       votersWanted: 3,
       streams: {
         catalogue: catalogueOf([stream], [], { added: [], removed: ["c", "gone"], lostDisks: [] }),
-        meta: { append: never },
+        meta: { append: never, chooseVoters: never },
         delete: never,
         reconcile: async () => {},
         byId: () => undefined,
@@ -393,6 +393,7 @@ test("a restored stream is placed by a leader of the catalogue that doesn't have
     streams: {
       catalogue: catalogueOf([{ id: 1, nodes: [], creation, createdMicros: 0, isDeleting: false }]),
       meta: {
+        chooseVoters: never,
         append: async (change) =>
           change.kind === "placed" && placed.push(...change.placements.map(({ nodes }) => nodes.toSorted())),
       },
@@ -452,7 +453,7 @@ describe("the pace of the reconciler", () => {
       votersWanted: 3,
       streams: {
         catalogue: catalogueOf([...groups.keys()].map((id) => ({ ...stream, id }))),
-        meta: { append: never },
+        meta: { append: never, chooseVoters: never },
         delete: never,
         reconcile: async () => {
           counts.rounds += 1;
@@ -516,7 +517,7 @@ describe("leadership goes to the preferred leader", () => {
       votersWanted: 3,
       streams: {
         catalogue: catalogueOf([stream]),
-        meta: { append: never },
+        meta: { append: never, chooseVoters: never },
         delete: never,
         reconcile: async () => {},
         byId: () => undefined,
@@ -572,7 +573,10 @@ test("a stream of a former standalone node gets its other replicas, though anoth
       byId: () => undefined,
       caughtUp: async () => {},
       reconcile: async () => {},
-      meta: { append: async (change) => change.kind === "placed" && placed.push(...change.placements) },
+      meta: {
+        chooseVoters: never,
+        append: async (change) => change.kind === "placed" && placed.push(...change.placements),
+      },
     },
     membership: { members: () => members as never, onChange: () => () => {} },
     settingsOf: async () => settings,
@@ -614,7 +618,7 @@ test("deletions that can't finish don't block other steps, and each is tried", a
     votersWanted: 1,
     streams: {
       catalogue: catalogueOf(streams),
-      meta: { append: never },
+      meta: { append: never, chooseVoters: never },
       reconcile: async () => {},
       byId: () => undefined,
       delete: (_name, id) => {
@@ -665,7 +669,7 @@ test("a node without seeds logs the addresses of its peers once, as soon as its 
     votersWanted: 3,
     streams: {
       catalogue: catalogueOf([]),
-      meta: { append: never },
+      meta: { append: never, chooseVoters: never },
       delete: never,
       reconcile: async () => {},
       byId: () => undefined,

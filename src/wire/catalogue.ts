@@ -146,6 +146,8 @@ export interface ChosenVoters {
   readonly lostDisks: readonly string[];
   /** The removed nodes whose disks a recovery has excluded. With an empty folder, each counts as a new node. */
   readonly excluded?: readonly string[];
+  /** The observers that neither an operator has removed nor a recovery has excluded (`placement/known-observers.ts`). */
+  readonly observers?: readonly string[];
 }
 
 /** The nodes that only an operator can make voters again. */
@@ -183,7 +185,7 @@ export function encodeCatalogue({
 }: StoredCatalogue): Catalogue {
   const isUsed = (feature: GatedFeature) => features.includes(feature);
   const needs = usedFeatures({ policy, tokens, features: gatedFeatures.filter(isUsed) });
-  const isNoneChosen = chosen.added.length + chosen.removed.length + chosen.lostDisks.length === 0;
+  const isNoneChosen = Object.values(chosen).every((list) => list.length === 0);
   // rule compact-needs-the-gate: an older node would find no streams in the checkpoint, and remove their logs
   const isCompact = features.includes("many_streams");
   const message = create(CatalogueSchema, {
@@ -430,16 +432,28 @@ export function fromCreator(creator: StoredCreator | undefined): TokenCreator {
 }
 
 export function toChosen(chosen: ChosenVoters): MessageInitShape<typeof VotersChosenSchema> {
-  const { added, removed, lostDisks, excluded = [] } = chosen;
+  const { added, removed, lostDisks, excluded = [], observers = [] } = chosen;
   return {
     addedNodeIds: [...added],
     removedNodeIds: [...removed],
     lostDisks: [...lostDisks],
     excludedNodeIds: [...excluded],
+    observerNodeIds: [...observers],
   };
 }
 
 export function fromChosen(message: VotersChosen): ChosenVoters {
-  const { addedNodeIds: added, removedNodeIds: removed, lostDisks, excludedNodeIds: excluded } = message;
-  return { added, removed, lostDisks, ...(excluded.length > 0 && { excluded }) };
+  const { addedNodeIds: added, removedNodeIds: removed, lostDisks } = message;
+  return chosenOf({ added, removed, lostDisks, excluded: message.excludedNodeIds, observers: message.observerNodeIds });
+}
+
+/** A copy without other fields, and without optional lists that are empty. */
+export function chosenOf({ added, removed, lostDisks, excluded = [], observers = [] }: ChosenVoters): ChosenVoters {
+  return {
+    added,
+    removed,
+    lostDisks,
+    ...(excluded.length > 0 && { excluded }),
+    ...(observers.length > 0 && { observers }),
+  };
 }

@@ -323,7 +323,7 @@ describe("a cluster", () => {
         "STREAM  COPY LEFT  MAY BE LOST                  LOST COPIES  STATE\n" +
         "orders  a          records from offset 1234 on  b, c         accepts no appends\n\n" +
         "Down: b, c. If a node's disk still exists, start the node with it instead. A recovery excludes their disks for good.\n" +
-        "Nothing was changed. Start all observers before you go on: the cluster may have forgotten one that is down, and would exclude it too.\n" +
+        "Nothing was changed.\n" +
         `Next: only if the disks of b, c are lost for good, run "tailrace cluster recover --plan ${file}".\n`,
       stderr: "",
     });

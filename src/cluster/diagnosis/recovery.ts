@@ -65,7 +65,7 @@ export function previewAdvice(preview: RecoverStreamsResponse, named: readonly s
     streams.some(({ nodeId }) => nodeId === "") && "A stream without a copy starts again with no records.",
     streams.some(({ stream }) => stream === "_consumers") &&
       "_consumers holds the cursors, groups and subscriptions. List them after the recovery, and create the lost ones again.",
-    "Nothing was changed. Start all observers before you go on: the cluster may have forgotten one that is down, and would exclude it too.",
+    "Nothing was changed.",
   ].filter((line) => line !== false);
   const condition = nodes.length === 0 ? "" : `only if the disks of ${nodes.join(", ")} are lost for good, `;
   const plan = `${condition}run "${planFile === undefined ? saveCommand(nodes) : `tailrace cluster recover --plan ${shellWord(planFile)}`}"`;

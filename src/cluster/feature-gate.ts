@@ -111,6 +111,7 @@ export async function checkCanBranch(context: AdminContext): Promise<void> {
   if (isGuaranteed("branches", context.streams.catalogue.facts)) return;
   const others = context.maybeUp().filter((node) => node !== context.self);
   const answers = await Promise.all(others.map((node) => context.dependencies.askWhetherReads(node, "branches")));
+  // rule branch-gate-skips-silent-nodes
   const older = others.filter((_, at) => answers[at] === false);
   if (older.length === 0) return;
   const why = `retention could delete the records that are left, because these nodes are too old to pause it: ${older.join(", ")}`;

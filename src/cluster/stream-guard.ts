@@ -53,6 +53,7 @@ export class StreamGuard {
 
   /** Sets the replica's `gate`, if it must wait. */
   check(replica: Guarded): void {
+    // rule replica-awaits-catalogue
     if (replica.isSoleVoter) replica.gate = this.#confirm(replica);
     else if (!this.#hasCaughtUp) replica.gate = this.#options.caughtUp;
   }
@@ -103,6 +104,7 @@ export class StreamGuard {
         for (const peer of missing) silent.add(peer);
         continue;
       }
+      // rule outdated-sole-voter-follows
       replica.laterVoters = later;
       if (later) outdated(replica.group);
       this.#waiting.get(replica)?.();

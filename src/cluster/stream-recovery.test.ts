@@ -11,6 +11,7 @@ import { OutcomeUnknownError } from "../replica/replica-errors.ts";
 import type { RecoveryRequest } from "../routing/cluster-view.ts";
 import { type ChosenVoters, noneChosen } from "../wire/catalogue.ts";
 import { AdminContext } from "./admin-context.ts";
+import { checkCanBranch } from "./feature-gate.ts";
 import { recoverStreams } from "./stream-recovery.ts";
 
 const lostVoters = ["d/0d/0", "e/0e/0"];
@@ -139,6 +140,14 @@ const planOf = (...losses: Partial<Loss>[]) => ({
 test("a preview changes nothing", async () => {
   const { recover, isUnchanged } = clusterWith();
   assert.deepEqual([await recover(undefined), isUnchanged()], [["s1 on a", "s2 on c"], true]);
+});
+
+test("the gate of a recovery stops at an older node, but not at one that doesn't answer", async () => {
+  const { context } = clusterWith();
+  const gate = (answer?: boolean) =>
+    checkCanBranch(new AdminContext({ ...context.dependencies, askWhetherReads: async () => answer }));
+  await gate(undefined);
+  await assert.rejects(gate(false), /too old to pause it: b, c/);
 });
 
 describe("a plan", () => {

@@ -36,6 +36,7 @@ export function beyondPlan<T extends Loss>(planned: readonly Loss[], losses: rea
 }
 
 function includes(allowed: Loss, { from, to = Number.POSITIVE_INFINITY, term }: Loss): boolean {
+  // rule plan-allows-smaller-loss
   return allowed.from <= from && to <= (allowed.to ?? to) && allowed.term === term;
 }
 

@@ -234,11 +234,13 @@ async function applyThroughLog(host: OfflineHost, folder: string, plan: RepairPl
     const isFirst = ({ log, outcome }: LogPlan) => outcome === "quarantined" || log.known.group === metaGroup;
     const streams = plan.logs.filter((one) => !isFirst(one));
     await truncate(plan.logs.filter(isFirst));
+    // rule branch-before-truncation: otherwise a killed repair would leave an intact log that is silently shorter
     await recordBranches(host, opened, plan);
     const own = plan.logs.filter((one) => isChanged(one) && isOwn(opened, plan, one.log.known.group));
     await truncate(streams.filter(({ log }) => log.known.group === consumersId));
     for (const line of await rewindConsumers(opened, plan)) await print([line]);
     await truncate(streams.filter(({ log }) => log.known.group !== consumersId));
+    // rule truncated-log-keeps-vote
     if (plan.kind === "in place") for (const { log } of own) await keepVote(opened, plan, log.known.group);
     return await takeOver(opened, plan.formerDisks, plan.kind === "new cluster");
   } finally {

@@ -104,7 +104,7 @@ export class ClusterReplicas implements Replicas {
     for (const stream of streams) {
       if (!this.#needsRebuild(stream) || !this.#mayDiscard(stream)) continue;
       const { id, branches, soleVoter } = stream;
-      // After a loss, even a majority of the stream's new voters may lack records that this log has.
+      // rule given-up-copy-is-quarantined: after a loss, even a majority of the stream's new voters may lack records that this log has.
       const quarantines = (branches ?? soleVoter) !== undefined;
       const rebuilding = folder.rebuild(groupOf(stream), undefined, { quarantines }).then(() => {
         this.#beyondRepair.delete(id);

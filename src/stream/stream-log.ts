@@ -209,6 +209,7 @@ export class StreamLog implements GroupMachine, CountedLog {
   /** Whether the stream's lifetime is over. Clients don't find it any more, but it may not be deleted yet. */
   get hasExpired(): boolean {
     const { lifetime, isRetentionPaused } = this.#stored;
+    // rule pause-covers-lifetime: otherwise an append would delete the stream
     if (lifetime === undefined || isRetentionPaused) return false;
     return isOver(lifetime, lifetime.expiresAtMicros > 0 ? this.context.time.now()?.earliestMicros : undefined);
   }
@@ -221,7 +222,7 @@ export class StreamLog implements GroupMachine, CountedLog {
   /** Whether the leader may delete records for retention now. Throws like `confirmCatalogue`. */
   async mayApplyRetention(): Promise<boolean> {
     if (this.isCatalogue) return true;
-    // A node can copy a recovered stream, and lead it, before its catalogue has the pause. The term shows the recovery.
+    // rule recovered-leader-learns-pause: a node can copy a recovered stream, and lead it, before its catalogue has the pause
     if ((this.#replica?.status.leadingTerm ?? 0) > recoveryTermGap) await this.context.confirmCatalogue();
     return !this.isRetentionPaused;
   }

@@ -11,12 +11,15 @@ import { findingsOf } from "../../src/cluster/diagnosis/findings.ts";
 import { assemble } from "../../src/cluster/diagnosis/overview.ts";
 import { planOf, requestFor } from "../../src/cluster/diagnosis/recovery.ts";
 import type { LossPlan } from "../../src/model/loss-plan.ts";
+import type { NodeHost } from "../../src/node/host.ts";
 import type { NodeOptions } from "../../src/node/options.ts";
+import { changingFolder } from "../../src/offline/check/open-folder.ts";
+import { repairOn } from "../../src/offline/repair.ts";
 import { appAddress, archive, type Shape } from "../../src/sim/node/cluster.ts";
 import { filesOf } from "../../src/sim/node/damage.ts";
 import { copiesOn } from "../../src/sim/node/folders.ts";
 import { incidents, swapDisks } from "../../src/sim/node/incidents.ts";
-import type { Machine } from "../../src/sim/node/machine.ts";
+import { dataFolder, type Machine } from "../../src/sim/node/machine.ts";
 import { openStage, type Stage } from "../../src/sim/node/run.ts";
 import { simulate } from "../../src/sim/node/simulation.ts";
 import { World } from "../../src/sim/node/world.ts";
@@ -429,6 +432,28 @@ async function giveUp(stage: Stage, machine: Machine): Promise<void> {
   assert.ok(await operator.commands.recover(await planFor(stage, [machine.nodeId])));
 }
 
+directed(
+  "a recovery asks once for an observer that gossip has forgotten",
+  { voters: 3, observers: 1 },
+  async (stage) => {
+    const { operator, scene } = stage;
+    const observer = scene.cluster.machineOf("d");
+    await operator.cure();
+    await scene.world.sleep(1_000);
+    await observer.switchOff();
+    const voters = scene.cluster.running;
+    await Promise.all(voters.map((machine) => machine.switchOff()));
+    for (const machine of voters) machine.switchOn();
+    const { servers } = await operator.cure();
+    const down = async () => (await operator.commands.preview([]))?.downNodeIds;
+    assert.deepEqual([servers.map(({ id }) => id).sort(), await down()], [["a", "b", "c"], ["d"]]);
+    await giveUp(stage, observer);
+    assert.deepEqual(await down(), []);
+    operator.wipe(observer);
+    observer.switchOn();
+  },
+);
+
 directed("an excluded folder stays out, even with an unreadable catalogue", { observers: 1 }, async (stage) => {
   const { app, operator, scene } = stage;
   // No log names an observer's disk, so only the epoch keeps it out.
@@ -706,6 +731,35 @@ directed("voters that have all lost their cluster's id say how to go on", { vote
   for (const machine of machines) await corrupt(stage, machine, "_meta", 0);
   for (const machine of machines) machine.switchOn();
 });
+
+directed(
+  "a repair that is killed at any moment pauses the expiry of its stream",
+  { isStandalone: true },
+  async (stage) => {
+    const { app, scene } = stage;
+    const machine = scene.cluster.machineOf("a");
+    const expiresAt = new Date(scene.world.app.nowMicros() / 1000 + 20_000);
+    const stream = app.client.stream("s", { codec: text, expiresAt });
+    for (let count = 0; count < 10; count++) await stream.append(".".repeat(20_000));
+    await corrupt(stage, machine, "s", 0.55);
+    await scene.world.sleep(20_000);
+    const image = machine.disk.image();
+    const repair = (host: NodeHost) =>
+      changingFolder(host, dataFolder, (locked) => repairOn(locked, dataFolder, { acceptLoss: true }, async () => {}));
+    for (let killAfterMs = 0, isKilled = true; isKilled; killAfterMs += 2) {
+      await machine.switchOff();
+      machine.insertDisk(image);
+      isKilled = (await machine.command(repair, killAfterMs)) === "killed";
+      await machine.command(repair);
+      machine.switchOn();
+      while (!machine.server?.node) await scene.world.sleep(100);
+      const found = await scene.cluster.through(machine.url, ({ services }) =>
+        services.streams.getStream({ name: "s" }),
+      );
+      assert.deepEqual([killAfterMs, found.stream?.branches.map(({ offset }) => offset)], [killAfterMs, [5n]]);
+    }
+  },
+);
 
 directed("a second repair of an only copy announces its loss, too", { voters: 3 }, async (stage) => {
   const { app, operator, scene } = stage;

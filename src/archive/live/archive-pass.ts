@@ -96,6 +96,7 @@ export class ArchivePass {
     const baseOffset = this.#replica.storage.base.offset;
     // Without a list, clients have been told that the stream begins at the base.
     if (archive === undefined) throw lostBeforeBase(name, logStart, baseOffset, "the log has lost that list");
+    // rule gap-is-listed-again
     const relisted = await relist(this.#context, log, this.#replica, archive);
     if (typeof relisted === "string") throw lostBeforeBase(name, endOf(archive).offset, baseOffset, relisted);
     await this.#commit(relisted.list);

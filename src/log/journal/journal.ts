@@ -574,6 +574,7 @@ export class Journal {
     } catch (error) {
       const slot = this.oldestSlot;
       const isBlocked = error instanceof NoSpaceError && slot !== undefined && host.hasCorruptLog(slot);
+      // rule journal-grows-for-corrupt-logs
       const made = isBlocked ? await this.#makeFile(settings.journalFiles) : undefined;
       if (!made) throw error;
       return made;

@@ -2,7 +2,7 @@ import type { Mutants } from "./runner.ts";
 
 const file = "src/cluster/stream-recovery.test.ts";
 
-/** The rules of a recovery's survey, plan and exclusion. */
+/** The rules of a recovery's survey, plan, exclusion, branches and guards. */
 export const recovery: Mutants = {
   simulator: "node",
   calm: `${file} > a preview changes nothing`,
@@ -108,6 +108,73 @@ export const recovery: Mutants = {
       rule: "exclusion-is-mutual",
       instead: "if (!excludes(own, peer)) return;",
       fails: "src/peer/peer-service.test.ts > an excluded node rejects",
+    },
+    {
+      broken: "a recovery excludes an observer that gossip has forgotten",
+      rule: "survey-includes-known-observers",
+      instead: "const needed = new Set([...context.voters(), ...placement.loads.keys(), ...named]);",
+      fails: "test/sim/node-directed.test.ts > a recovery asks once for an observer",
+    },
+    {
+      broken: "a plan is void as soon as anything changes, like a hash",
+      rule: "plan-allows-smaller-loss",
+      instead: "return allowed.from === from && allowed.term === term;",
+      fails: `${file} > allows a smaller loss`,
+    },
+    {
+      broken: "a recovery waits for the version of a dead node",
+      rule: "branch-gate-skips-silent-nodes",
+      instead: "const older = others.filter((_, at) => answers[at] !== true);",
+      fails: `${file} > the gate of a recovery`,
+    },
+    {
+      broken: "a leader whose catalogue lags applies a retention that a loss has brought back",
+      rule: "recovered-leader-learns-pause",
+      instead: "",
+      fails: "src/stream/paused-retention.test.ts > the leader of a recovered stream",
+    },
+    {
+      broken: "a paused stream ends at its expiry time",
+      rule: "pause-covers-lifetime",
+      instead: "if (lifetime === undefined) return false;",
+      fails: "test/sim/node-directed.test.ts > a repair that is killed at any moment",
+    },
+    {
+      broken: "a killed repair shortens a log without a branch",
+      rule: "branch-before-truncation",
+      instead: "",
+      also: [{ rule: "truncated-log-keeps-vote", before: "await recordBranches(host, opened, plan);" }],
+      fails: "test/sim/node-directed.test.ts > a repair that is killed at any moment",
+    },
+    {
+      broken: "a replica takes part in Raft before its node's catalogue is current",
+      rule: "replica-awaits-catalogue",
+      instead: "if (replica.isSoleVoter) replica.gate = this.#confirm(replica);",
+      fails: "src/cluster/stream-guard.test.ts > every replica waits for the catalogue",
+    },
+    {
+      broken: "a sole voter on a snapshot leads although its stream has moved on",
+      rule: "outdated-sole-voter-follows",
+      instead: "",
+      fails: "src/cluster/stream-guard.test.ts > one later copy is enough",
+    },
+    {
+      broken: "a copy that a recovery has given up is deleted",
+      rule: "given-up-copy-is-quarantined",
+      instead: "const quarantines = false;",
+      fails: "src/replica/cluster-replicas.test.ts > a copy that a recovery may have given up",
+    },
+    {
+      broken: "corrupt logs block the journal for all streams",
+      rule: "journal-grows-for-corrupt-logs",
+      instead: "const made = undefined;",
+      fails: "test/sim/executions-relocation.quick.test.ts > other logs accept appends after a full journal",
+    },
+    {
+      broken: "archived records stay lost although their objects are intact",
+      rule: "gap-is-listed-again",
+      instead: 'const relisted = "they are not listed";',
+      fails: "test/sim/archive-directed.quick.test.ts > a list that ends before the base gets",
     },
   ],
 };

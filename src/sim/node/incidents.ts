@@ -146,10 +146,13 @@ async function grow(
 
 /** Removes a voter. It is added again, or stopped when the status shows that it holds no stream. */
 async function shrink(incident: Incident): Promise<void> {
-  const { cluster, operator, random, world } = incident;
+  const { operator, random } = incident;
   const [nodeId] = random.shuffled((await operator.cure()).cluster.voters);
   if (nodeId === undefined || !(await drain(incident, nodeId))) return;
-  if (random.chance(0.4)) return await addVoter(incident, nodeId);
+  await (random.chance(0.4) ? addVoter(incident, nodeId) : retire(incident, nodeId));
+}
+
+async function retire({ cluster, operator, world }: Incident, nodeId: string): Promise<void> {
   const machine = cluster.machineOf(nodeId);
   world.tell(`${machine.name} is switched off for good`);
   await machine.switchOff();
@@ -166,7 +169,9 @@ async function migrate(incident: Incident): Promise<void> {
   // The node deletes its copies meanwhile.
   await world.sleep(7_000);
   await addVoter(incident, nodeId);
-  for (const other of (await operator.cure()).cluster.voters) if (other !== nodeId) await drain(incident, other);
+  for (const other of (await operator.cure()).cluster.voters) {
+    if (other !== nodeId && (await drain(incident, other))) await retire(incident, other);
+  }
 }
 
 /** Takes a node's vote. Returns whether its streams have moved to other nodes. */

@@ -42,6 +42,8 @@ export class Operator {
   readonly #app: App;
   readonly #random: SimRandom;
   #voters: readonly string[] = [];
+  /** Whether the cluster had one node when it was last whole. */
+  #wasAlone = false;
 
   constructor(scene: Scene, app: App) {
     this.#scene = scene;
@@ -62,6 +64,7 @@ export class Operator {
       const quietMs = begun === ended ? world.nowMs - Math.max(lastEndMs, beginMs) : 0;
       if (overview && findings.length === 0 && begun === ended) {
         this.damaged.clear();
+        this.#wasAlone = cluster.members.size === 1;
         this.commands.nextStep = "";
         for (const machine of cluster.machines) machine.advice = "";
         return overview;
@@ -88,6 +91,12 @@ export class Operator {
     const { cluster } = this.#scene;
     const preview = await this.commands.preview([...named]);
     if (preview === undefined) return false;
+    const repaired = preview.streams.find(({ nodeId }) => nodeId !== "");
+    if (repaired && this.#wasAlone && cluster.members.size === 1) {
+      throw new Error(
+        `an only copy has lost its vote\n  "${repaired.stream}" needs a recovery on the cluster's only node`,
+      );
+    }
     const next = previewAdvice(preview, named).at(-1) ?? "";
     const [, toRepair] = /stop node (\w+), and run "tailrace repair/.exec(next) ?? [];
     if (toRepair && this.#random.chance(0.7)) return await this.#repair(cluster.machineOf(toRepair));

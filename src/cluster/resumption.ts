@@ -39,9 +39,9 @@ export async function resumeRepaired(context: AdminContext, { node, ids }: Repai
   const { answers, late } = await survey(context);
   if (late.length > 0) throw notReported(late);
   const readers = otherReaders(context);
-  const observers = context
-    .members()
-    .flatMap(({ id, role }) => (role === "observer" && readers.includes(id) ? id : []));
+  const seen = context.members().flatMap(({ id, role }) => (role === "observer" && readers.includes(id) ? id : []));
+  // rule repair-awaits-known-observers: one that gossip has forgotten may have the records that the repair has lost
+  const observers = [...seen, ...(context.streams.catalogue.facts.chosen.observers ?? [])];
   const losses = repairedLosses({ streams, answers, node, observers });
   const obstacle = await resume(context, losses);
   if (obstacle !== undefined) throw obstacle;

@@ -454,6 +454,34 @@ directed(
   },
 );
 
+directed(
+  "a repaired only copy waits for an observer that gossip has forgotten, and gets its records",
+  { voters: 3, observers: 1 },
+  async (stage) => {
+    const { app, operator, scene } = stage;
+    const { cluster, world } = scene;
+    const describe = async () => (await app.client.services.streams.getStream({ name: "s" })).stream;
+    app.feed("s", { count: 10, replicationFactor: 1, ...large });
+    await Promise.all(scene.loops);
+    await operator.cure();
+    await world.sleep(1_000);
+    const { replicas, highWatermark } = present(await describe(), "the stream exists");
+    const [holder, observer] = [cluster.machineOf(replicas?.leader ?? ""), cluster.machineOf("d")];
+    await observer.switchOff();
+    const voters = cluster.running;
+    await Promise.all(voters.map((machine) => machine.switchOff()));
+    await corrupt(stage, holder, "s", 0.55);
+    await operator.commands.repair(holder);
+    for (const machine of voters) machine.switchOn();
+    await world.sleep(20_000);
+    const findings = findingsOf(present(await operator.commands.status(), "a node answers"), Date.now());
+    assert.match(JSON.stringify(findings), /Start d, which may have the lost records/);
+    observer.switchOn();
+    await world.sleep(20_000);
+    assert.equal((await describe())?.highWatermark, highWatermark);
+  },
+);
+
 directed("an excluded folder stays out, even with an unreadable catalogue", { observers: 1 }, async (stage) => {
   const { app, operator, scene } = stage;
   // No log names an observer's disk, so only the epoch keeps it out.

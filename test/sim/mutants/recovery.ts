@@ -116,6 +116,12 @@ export const recovery: Mutants = {
       fails: "test/sim/node-directed.test.ts > a recovery asks once for an observer",
     },
     {
+      broken: "a repaired only copy resumes without an observer that gossip has forgotten",
+      rule: "repair-awaits-known-observers",
+      instead: "const observers = seen;",
+      fails: "test/sim/node-directed.test.ts > a repaired only copy waits for an observer",
+    },
+    {
       broken: "a plan is void as soon as anything changes, like a hash",
       rule: "plan-allows-smaller-loss",
       instead: "return allowed.from === from && allowed.term === term;",

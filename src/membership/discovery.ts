@@ -9,6 +9,7 @@ import { setNewest } from "../base/bounded-map.ts";
 import { isSilentServer } from "../base/http2-errors.ts";
 import { errorMessageOf } from "../base/thrown.ts";
 import type { Clock } from "../host/clock.ts";
+import { clusterTimeMicros } from "../model/cluster-id.ts";
 import type { NodeId } from "../raft/types.ts";
 import { KnownPeers } from "./known-peers.ts";
 import { Prober } from "./prober.ts";
@@ -84,7 +85,10 @@ const startGraceMs = 3_000;
 const unreachableMaxMs = 10_000;
 
 /** A seed at which a node of another cluster answers. */
-export type ForeignSeed = Pick<Handshake, "node" | "peerAddress" | "clusterId">;
+export interface ForeignSeed extends Pick<Handshake, "node" | "peerAddress" | "clusterId"> {
+  /** Its cluster was created after this node's, as by a repair or a restore. */
+  readonly isNewer: boolean;
+}
 
 /** A peer can't reach this node. */
 interface ReachFailure {
@@ -218,7 +222,9 @@ export class Discovery {
   foreignSeeds(ownClusterId: string): ForeignSeed[] {
     const foreign = new Map<string, ForeignSeed>();
     for (const seed of this.#seeds.values()) {
-      if (seed && seed.clusterId !== "" && seed.clusterId !== ownClusterId) foreign.set(seed.instance, seed);
+      if (!seed || seed.clusterId === "" || seed.clusterId === ownClusterId) continue;
+      const isNewer = clusterTimeMicros(seed.clusterId) > clusterTimeMicros(ownClusterId);
+      foreign.set(seed.instance, { ...seed, isNewer });
     }
     return [...foreign.values()];
   }

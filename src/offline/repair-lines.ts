@@ -4,6 +4,7 @@
  */
 import { counted } from "../base/units.ts";
 import { resumeHint } from "../model/branch.ts";
+import { compareObserversHint } from "../model/loss-plan.ts";
 import { consumersName } from "../model/stream-name.ts";
 import { archiveFeature, snapshotsFeature } from "../wire/features.ts";
 import { describeLoss } from "./check/finding.ts";
@@ -20,6 +21,8 @@ export function planLines(plan: RepairPlan): string[] {
       "cluster: this folder starts a new cluster with a new id, as the only voter of each of its streams. Data that only " +
         "other nodes had is lost, and nodes of the old cluster are rejected",
     );
+    const others = checked.names.facts.chosen.observers?.filter((node) => node !== checked.id.id?.nodeId) ?? [];
+    if (others.length > 0) lines.push(`observers: not asked. ${compareObserversHint(others.join(", "))}`);
   }
   if (assumesNoPeers(plan))
     lines.push("cluster: no other voter was found. If the node has peers, start it with an empty folder instead");

@@ -70,7 +70,7 @@ export interface RepairOptions extends RepairRequest {
 const startHint = 'Next: start the node, and run "tailrace cluster status"';
 const growHint =
   "Next: stop all other nodes, and move their data folders away, even those that were restarted empty: they belong to the old cluster. " +
-  'Start this node, then the others with empty folders, and run "tailrace cluster status"';
+  'Start this node, then the others with empty folders and with its address in --seeds, and run "tailrace cluster status"';
 const newIdHint = "cluster: its id was lost. If it has other nodes, stop them, and start them with empty folders";
 
 export type Print = (lines: readonly string[]) => Promise<void>;

@@ -19,7 +19,7 @@ import { DiskError } from "../model/disk-errors.ts";
 import { TailraceError } from "../model/errors.ts";
 import { type Member, type MemberList, mayBeUp } from "../model/member.ts";
 import type { RaftEvent } from "../raft/effects.ts";
-import { type Group, isOnlyVoter } from "../raft/group.ts";
+import { type Group, isOnlyVoter, upstreamOf } from "../raft/group.ts";
 import { type NodeId, nodeOf, replicaId } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
 import type { ReplicaGroup } from "../replica/replica-group.ts";
@@ -375,9 +375,13 @@ export class Reconciler {
     const { clock, driver, streams } = this.#options;
     const meta = driver.core.group(metaGroup);
     const nodes = new Set([...placement, ...(meta?.log.voters ?? []).map(nodeOf)]);
-    // For `_meta`, also ask every live node with the role `voter`: the log of a new, wiped or long absent node may name
-    // only voters that are permanently gone. Likewise if the cluster's voter has no name, because it was standalone.
-    if (g.group === metaGroup || nodes.has("")) for (const node of this.#upVoters) nodes.add(node);
+    // For `_meta`, also ask other live nodes: the log of a new, wiped or long absent node may name only voters that are
+    // permanently gone. Likewise if the cluster's voter has no name, because it was standalone or repaired.
+    if (g.group === metaGroup || nodes.has("")) {
+      // rule ask-voting-observers: the only voter may have been started as an observer
+      const candidates = upstreamOf(g)?.isAccepted ? this.#upVoters : this.#upNodes;
+      for (const node of candidates) nodes.add(node);
+    }
     // Also ask live nodes that an operator removed: such a node may hold a stream's only copy until the stream moves.
     for (const node of streams.catalogue.facts.chosen.removed) if (this.#upNodes.has(node)) nodes.add(node);
     // A recovery may have made an observer the only voter.

@@ -67,6 +67,10 @@ test("status explains new disks on a majority, a wrong option, and a removed nod
 
     await until(async () => (await runCli(a.url, ["cluster", "remove", "c"])).code === 0);
     assert.doesNotMatch(await statusWith(a, /^c .* not a voter \(removed\)/m), /cluster add/);
+
+    await cluster.end("SIGKILL", ["a", "c"]);
+    await replaceDisk(b);
+    await statusWith(b, /on an empty disk has no status .* the URLs of all nodes/);
   });
 });
 

@@ -15,9 +15,10 @@ import type { NodeHost } from "../../src/node/host.ts";
 import type { NodeOptions } from "../../src/node/options.ts";
 import { changingFolder } from "../../src/offline/check/open-folder.ts";
 import { repairOn } from "../../src/offline/repair.ts";
+import { planLines } from "../../src/offline/repair-lines.ts";
 import { appAddress, archive, type Shape } from "../../src/sim/node/cluster.ts";
 import { filesOf } from "../../src/sim/node/damage.ts";
-import { copiesOn } from "../../src/sim/node/folders.ts";
+import { copiesOn, repairPlanOf } from "../../src/sim/node/folders.ts";
 import { incidents, swapDisks } from "../../src/sim/node/incidents.ts";
 import { dataFolder, type Machine } from "../../src/sim/node/machine.ts";
 import { openStage, type Stage } from "../../src/sim/node/run.ts";
@@ -481,6 +482,50 @@ directed(
     assert.equal((await describe())?.highWatermark, highWatermark);
   },
 );
+
+directed(
+  "a lost majority is recovered from the folder of an observer, which the status and the plan name",
+  { voters: 3, observers: 1 },
+  async (stage) => {
+    const { app, operator, scene } = stage;
+    const { cluster, world } = scene;
+    for (const name of ["s", "t", "u"]) app.feed(name, { count: 3, replicationFactor: 1 });
+    await Promise.all(scene.loops);
+    await operator.cure();
+    await world.sleep(1_000);
+    const endOf = async (name: string) => (await app.client.services.streams.getStream({ name })).stream?.highWatermark;
+    const ends = new Map<string, unknown>();
+    for (const name of ["s", "t", "u"]) ends.set(name, await endOf(name));
+    const [survivor, observer] = [cluster.machineOf("c"), cluster.machineOf("d")];
+    await Promise.all(["a", "b"].map((id) => cluster.machineOf(id).switchOff()));
+    await world.sleep(10_000);
+    const named = /the folder of d may have more records/;
+    const findings = findingsOf(present(await operator.commands.status(), "a node answers"), Date.now());
+    assert.match(JSON.stringify(findings), named);
+    await Promise.all([survivor.switchOff(), observer.switchOff()]);
+    const linesOn = async (machine: Machine) => planLines(await repairPlanOf(machine, { alone: true })).join("\n");
+    assert.match(await linesOn(survivor), named);
+    assert.doesNotMatch(await linesOn(observer), named);
+
+    await operator.commands.repair(observer, { alone: true });
+    for (const id of ["a", "b", "c"]) operator.wipe(cluster.machineOf(id));
+    for (const machine of cluster.members) machine.switchOn();
+    await world.sleep(20_000);
+    assert.equal((await operator.commands.status())?.cluster.voters.length, 3);
+    for (const name of ["s", "t", "u"]) assert.deepEqual(await endOf(name), ends.get(name));
+  },
+);
+
+directed("a node of a replaced cluster says to empty its own folder", { voters: 3 }, async ({ operator, scene }) => {
+  const { cluster, world } = scene;
+  const [repaired, old] = [cluster.machineOf("a"), cluster.machineOf("b")];
+  await Promise.all(cluster.running.map((machine) => machine.switchOff()));
+  await operator.commands.repair(repaired, { alone: true });
+  for (const machine of cluster.members) machine.switchOn();
+  await world.sleep(20_000);
+  const { servers } = await cluster.through(old.url, ({ services }) => services.cluster.getServers({}));
+  assert.match(servers.find(({ isSelf }) => isSelf)?.healthReason ?? "", /has replaced this one: stop this node/);
+});
 
 directed("an excluded folder stays out, even with an unreadable catalogue", { observers: 1 }, async (stage) => {
   const { app, operator, scene } = stage;

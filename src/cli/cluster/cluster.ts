@@ -4,6 +4,7 @@
  */
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
+import { RequestError } from "../../client/index.ts";
 import { findingsOf } from "../../cluster/diagnosis/findings.ts";
 import { assemble, namesMax, type Overview } from "../../cluster/diagnosis/overview.ts";
 import type { TransferLeadershipRequestSchema } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
@@ -13,6 +14,7 @@ import type { ClientOptions } from "../common/declare.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { Failover } from "../common/failover.ts";
 import { isOlderNode, sentences } from "../common/failure.ts";
+import { notice } from "../common/notice.ts";
 import { jsonLine, printResult, printResults, standardOutput } from "../common/output.ts";
 import { exitOnSignals } from "../common/stop-signal.ts";
 import { overview } from "./ask-nodes.ts";
@@ -26,12 +28,22 @@ export async function clusterStatus(options: ClientOptions & { watch?: boolean; 
   const server = await reachableFirst(options.server);
   const text = (seen: Overview) => (json ? jsonLine(statusJson(seen, Date.now())) : statusText(seen, Date.now()));
   if (watch) return await watchCluster(server, text);
-  const seen = await new Failover(server).withClient(async ({ cluster }) =>
-    overview(await cluster.getServers({ namesMax })),
-  );
+  const seen = await new Failover(server)
+    .withClient(async ({ cluster }) => overview(await cluster.getServers({ namesMax })))
+    .catch(withEmptyNodeHint);
   await standardOutput().write(text(seen));
   const hasFailed = findingsOf(seen, Date.now()).some(({ severity }) => strict || severity === "problem");
   return hasFailed ? exitCodes.failed : exitCodes.ok;
+}
+
+/** Waiting doesn't help if the node has lost its disk and the cluster its majority. */
+function withEmptyNodeHint(error: unknown): never {
+  if (error instanceof RequestError && error.reason === "NOT_READY") {
+    notice(
+      "A node on an empty disk has no status while the cluster has no leader. Give --server the URLs of all nodes",
+    );
+  }
+  throw error;
 }
 
 export async function clusterMembers(options: ClientOptions): Promise<void> {

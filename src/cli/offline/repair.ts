@@ -29,6 +29,8 @@ export interface RepairFlags extends RepairOptions, PlanOptions {
   readonly keepDiskId?: boolean;
 }
 
+const endsNote = "Each offset is where this folder's copy ends. If no other node had more, nothing is lost.";
+
 /** Receives the command's output. */
 interface Report {
   readonly print: Print;
@@ -119,6 +121,7 @@ async function showPlan(folder: string, options: RepairFlags, report: Report): P
         ...planLines(plan).map((line) => `  ${line}`),
         "",
         ...(file === undefined ? [] : lossLines(losses)),
+        ...(file !== undefined && options.alone ? [endsNote] : []),
         ...(losesNothing(plan) ? ["The repair loses nothing."] : []),
         `Nothing was changed. Back up the folder, then run ${next}`,
       ]);

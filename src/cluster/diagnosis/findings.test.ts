@@ -54,7 +54,7 @@ const timedOut = (id: string) =>
   "set its --advertise-api to a URL that works from here. The streams that it leads were not checked";
 const orRepair =
   'Only if a majority of the disks is permanently lost, stop all nodes, copy their folders, and run "tailrace repair DIR --alone --save-plan plan.json" on the most ' +
-  'complete one (still intact: a). Records that this folder lacks are lost: see "A majority is lost" in docs/reference/cluster-recovery.md';
+  'complete one (still intact: a). Records that the repaired folder lacks are lost: see "A majority is lost" in docs/reference/cluster-recovery.md, or in kubernetes.md';
 const startOrRepair = (nodes: string) => `Start ${nodes} with the same data, and nothing is lost. ${orRepair}`;
 const orRecover = (nodes: string) =>
   `Only if the disks are permanently lost, run "tailrace cluster recover ${nodes}" to see what is lost`;

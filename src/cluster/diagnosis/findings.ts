@@ -8,6 +8,7 @@
 import { counted, formatBytes, formatCount, formatDuration } from "../../base/units.ts";
 import { exposureWords } from "../../model/exposure.ts";
 import { streamsMaxHint } from "../../model/limits.ts";
+import { compareObserversHint } from "../../model/loss-plan.ts";
 import { replicasSlack } from "../../model/member.ts";
 import { consumersName, metaName } from "../../model/stream-name.ts";
 import { toExposures } from "../../wire/exposure.ts";
@@ -142,7 +143,7 @@ function quorum(overview: Overview, nowMs: number): Finding[] {
     const down = voters.filter((id) => !isRunning(overview, id));
     const start = down.length > 0 ? `Start ${listed(down)} with the same data` : "Check again in a minute";
     const why = `These nodes are copying the catalogue again, and have no vote meanwhile: ${listed(copying)}`;
-    return [problem(`${what}. ${why}`, `${start}. ${aloneAdvice("the votes is lost for good", intact)}`)];
+    return [problem(`${what}. ${why}`, `${start}. ${aloneAdvice(overview, "the votes is lost for good", intact)}`)];
   }
   const isDegraded = overview.servers.some(({ isVoter, health }) => isVoter && health === ServerHealth.DEGRADED);
   const cause = isDegraded ? "see the degraded nodes" : "the voters can't reach each other's peer ports";
@@ -180,15 +181,18 @@ function noMajority(overview: Overview, nowMs: number): Finding {
       : `A new disk can't vote until a majority admits it, so waiting doesn't help. Start ${listed(missing)} with the earlier data, and nothing is lost`;
   return problem(
     `The cluster has no majority: ${intact.length} of ${voters.length} voters ${up}, and ${needed} ${needed === 1 ? "is" : "are"} needed. Missing: ${which.join(", ")}`,
-    `${start}. ${aloneAdvice("the disks is permanently lost", intact)}`,
+    `${start}. ${aloneAdvice(overview, "the disks is permanently lost", intact)}`,
   );
 }
 
-function aloneAdvice(condition: string, intact: readonly string[]): string {
+function aloneAdvice({ servers }: Overview, condition: string, intact: readonly string[]): string {
   const survivors = intact.length > 0 ? ` (still intact: ${listed(intact)})` : "";
+  const observers = servers.flatMap(({ id, role, isVoter }) => (role === ServerRole.OBSERVER && !isVoter ? id : []));
+  const compare = observers.length > 0 ? `. ${compareObserversHint(listed(observers))}` : "";
   return (
     `Only if a majority of ${condition}, stop all nodes, copy their folders, and run "tailrace repair DIR --alone --save-plan plan.json" ` +
-    `on the most complete one${survivors}. Records that this folder lacks are lost: see "A majority is lost" in docs/reference/cluster-recovery.md`
+    `on the most complete one${survivors}${compare}. Records that the repaired folder lacks are lost: see "A majority is lost" in ` +
+    "docs/reference/cluster-recovery.md, or in kubernetes.md"
   );
 }
 

@@ -139,7 +139,6 @@ export class Operator {
     this.damaged.clear();
     this.#voters = [best.nodeId];
     cluster.voters = 1;
-    best.role = "voter";
     this.#scene.provoke();
     for (const machine of this.#random.shuffled(members)) {
       machine.switchOn();
@@ -214,6 +213,14 @@ export class Operator {
     if (added) this.#scene.provoke();
     if (added)
       await commands.call(`cluster add ${added}`, ({ cluster }, to) => cluster.addVoter({ nodeId: added }, to));
+    const [, votingObserver] = advice(/Start (\w+) with --role voter/) ?? [];
+    if (votingObserver && waitedMs > patienceMs) {
+      world.tell(`${votingObserver} is restarted as a voter`);
+      const machine = cluster.machineOf(votingObserver);
+      machine.role = "voter";
+      await machine.stop();
+      return true;
+    }
     if (commands.isArchiveIdLost && advice(/the archive of another cluster/)) {
       await cluster.archive
         .clientOf(world.app)

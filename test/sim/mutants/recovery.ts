@@ -171,6 +171,12 @@ export const recovery: Mutants = {
       fails: "src/replica/cluster-replicas.test.ts > a copy that a recovery may have given up",
     },
     {
+      broken: "no node joins a cluster whose only voter runs as an observer",
+      rule: "ask-voting-observers",
+      instead: "const candidates = this.#upVoters;",
+      fails: "test/sim/node-directed.test.ts > a lost majority is recovered from the folder of an observer",
+    },
+    {
       broken: "corrupt logs block the journal for all streams",
       rule: "journal-grows-for-corrupt-logs",
       instead: "const made = undefined;",

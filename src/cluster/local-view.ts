@@ -45,6 +45,7 @@ export interface LocalViewOptions extends ClusterAdminOptions {
   /** Used only for groups that may be dormant. */
   readonly sweep: Pick<DormantSweep, "nextLeader" | "lacks">;
   readonly votersWanted: number;
+  readonly newerClusterNodeIds: () => readonly NodeId[];
   /** The health of other nodes. */
   readonly healths: Pick<PeerHealthCache, "of">;
   /** Asks another node for the id of its disk, in the form `NODE/DISK`. Undefined if the node doesn't respond. */
@@ -165,6 +166,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
       term: meta?.term ?? 0,
       votersWanted,
       voters,
+      newerClusterNodeIds: this.#options.newerClusterNodeIds(),
       ...counts,
       servers: members.map(server),
       leaderless: shortened(counts.leaderless),

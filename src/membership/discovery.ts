@@ -437,15 +437,18 @@ export class Discovery {
   }
 
   /** Logs that two processes have one node id. Returns the reason for the rejection. */
-  #reportDuplicate({ node, peerAddress }: Handshake, { address, isOriginal }: Rival): string {
-    const { throttledLog, clock } = this.#options;
+  #reportDuplicate({ node, peerAddress, clusterId }: Handshake, { address, isOriginal }: Rival): string {
+    const { throttledLog, clock, own } = this.#options;
     if (isOriginal) {
       const what = `the node at ${peerAddress} was started on a copy of the data folder of node "${node}", which runs at ${address}`;
       throttledLog.report(`name ${node}`, `${capitalized(what)}. The copy stays out of the cluster`, "error");
       setNewest(this.#copies, node, { address: peerAddress, original: address, atMs: clock.monotonicMs() }, copiesMax);
       return what;
     }
-    const what = `two processes run as node "${node}": one at ${address}, another at ${peerAddress}`;
+    const ownId = own().clusterId;
+    const isOlder = clusterId !== "" && ownId !== "" && clusterTimeMicros(clusterId) < clusterTimeMicros(ownId);
+    const older = isOlder ? ", whose data folder belongs to an older cluster" : "";
+    const what = `two processes run as node "${node}": one at ${address}, another at ${peerAddress}${older}`;
     const hint = "Stop one of them, or start it with another --node-id and a new data folder, and keep its old one";
     throttledLog.report(`name ${node}`, `${capitalized(what)}. ${hint}`, "error");
     return what;

@@ -27,7 +27,7 @@ export interface LossPlan {
 export const newPlanHint = "Save a new plan with --save-plan, and check it";
 
 export function compareObserversHint(observers: string): string {
-  return `An observer copies every stream, so the folder of ${observers} may have more records: compare with "tailrace inspect DIR"`;
+  return `Observers copy every stream, so the folder of ${observers} may have more records: compare with "tailrace inspect DIR"`;
 }
 
 const namedMax = 3;

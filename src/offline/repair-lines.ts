@@ -21,6 +21,8 @@ export function planLines(plan: RepairPlan): string[] {
       "cluster: this folder starts a new cluster with a new id, as the only voter of each of its streams. Data that only " +
         "other nodes had is lost, and nodes of the old cluster are rejected",
     );
+    if (catalogue?.streams.length === 0)
+      lines.push("streams: none. If this node was restarted empty, choose another folder");
     const others = checked.names.facts.chosen.observers?.filter((node) => node !== checked.id.id?.nodeId) ?? [];
     if (others.length > 0) lines.push(`observers: not asked. ${compareObserversHint(others.join(", "))}`);
   }

@@ -27,6 +27,8 @@ export interface ClusterStatus {
   /** Voters of `_meta`, sorted by id. */
   readonly voters: readonly string[];
   readonly votersWanted: number;
+  /** The seeds that belong to a newer cluster. */
+  readonly newerClusterNodeIds?: readonly string[];
   /** The number of streams, excluding system streams. */
   readonly streams: number;
   /** The number of system streams that the servers' `leads` and `holds` include. Absent for a standalone node. */

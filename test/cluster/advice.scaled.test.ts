@@ -70,7 +70,7 @@ test("status explains new disks on a majority, a wrong option, and a removed nod
 
     await cluster.end("SIGKILL", ["a", "c"]);
     await replaceDisk(b);
-    await statusWith(b, /on an empty disk has no status .* the URLs of all nodes/);
+    await statusWith(b, /has no status yet.* the URLs of all nodes/);
   });
 });
 

@@ -153,6 +153,7 @@ class ViewedNode {
     const queue = new WakeQueue({ driver, hasWork: () => false, canWake: () => false, wake: async () => {} });
     const sweep = { nextLeader: () => undefined, lacks: () => false, queue };
     this.cluster = new LocalView({
+      newerClusterNodeIds: () => [],
       sweep,
       driver,
       streams,

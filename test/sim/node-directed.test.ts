@@ -16,6 +16,7 @@ import type { NodeOptions } from "../../src/node/options.ts";
 import { changingFolder } from "../../src/offline/check/open-folder.ts";
 import { repairOn } from "../../src/offline/repair.ts";
 import { planLines } from "../../src/offline/repair-lines.ts";
+import type { RepairPlan } from "../../src/offline/repair-plan.ts";
 import { appAddress, archive, type Shape } from "../../src/sim/node/cluster.ts";
 import { filesOf } from "../../src/sim/node/damage.ts";
 import { copiesOn, repairPlanOf } from "../../src/sim/node/folders.ts";
@@ -500,10 +501,15 @@ directed(
     await Promise.all(["a", "b"].map((id) => cluster.machineOf(id).switchOff()));
     await world.sleep(10_000);
     const named = /the folder of d may have more records/;
-    const findings = findingsOf(present(await operator.commands.status(), "a node answers"), Date.now());
-    assert.match(JSON.stringify(findings), named);
+    const said = async () => JSON.stringify(findingsOf(present(await operator.commands.status(), "a node answers"), 0));
+    assert.match(await said(), named);
     await Promise.all([survivor.switchOff(), observer.switchOff()]);
-    const linesOn = async (machine: Machine) => planLines(await repairPlanOf(machine, { alone: true })).join("\n");
+    survivor.switchOn();
+    await world.sleep(20_000);
+    assert.match(await said(), /the folder of an observer, if there is one, may have more records/);
+    await survivor.switchOff();
+    const linesOn = async (machine: Machine) =>
+      planLines((await repairPlanOf(machine, { alone: true })) as RepairPlan).join("\n");
     assert.match(await linesOn(survivor), named);
     assert.doesNotMatch(await linesOn(observer), named);
 
@@ -523,8 +529,16 @@ directed("a node of a replaced cluster says to empty its own folder", { voters: 
   await operator.commands.repair(repaired, { alone: true });
   for (const machine of cluster.members) machine.switchOn();
   await world.sleep(20_000);
-  const { servers } = await cluster.through(old.url, ({ services }) => services.cluster.getServers({}));
-  assert.match(servers.find(({ isSelf }) => isSelf)?.healthReason ?? "", /has replaced this one: stop this node/);
+  await cluster.machineOf("c").switchOff();
+  await world.sleep(20_000);
+  const response = await cluster.through(old.url, ({ services }) => services.cluster.getServers({ namesMax: 10 }));
+  const [first, ...others] = findingsOf(assemble([response], []), Date.now());
+  assert.match(
+    first?.todo ?? "",
+    /^A newer cluster runs on a, .* don't repair again: stop the nodes of this old cluster/,
+  );
+  assert.match(JSON.stringify(others), /has replaced this one: stop this node/);
+  cluster.machineOf("c").switchOn();
 });
 
 directed("an excluded folder stays out, even with an unreadable catalogue", { observers: 1 }, async (stage) => {

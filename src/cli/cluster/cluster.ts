@@ -30,19 +30,16 @@ export async function clusterStatus(options: ClientOptions & { watch?: boolean; 
   if (watch) return await watchCluster(server, text);
   const seen = await new Failover(server)
     .withClient(async ({ cluster }) => overview(await cluster.getServers({ namesMax })))
-    .catch(withEmptyNodeHint);
+    .catch(withOtherNodesHint);
   await standardOutput().write(text(seen));
   const hasFailed = findingsOf(seen, Date.now()).some(({ severity }) => strict || severity === "problem");
   return hasFailed ? exitCodes.failed : exitCodes.ok;
 }
 
-/** Waiting doesn't help if the node has lost its disk and the cluster its majority. */
-function withEmptyNodeHint(error: unknown): never {
-  if (error instanceof RequestError && error.reason === "NOT_READY") {
-    notice(
-      "A node on an empty disk has no status while the cluster has no leader. Give --server the URLs of all nodes",
-    );
-  }
+/** A node on an empty disk keeps starting for as long as the cluster has no leader. */
+function withOtherNodesHint(error: unknown): never {
+  if (error instanceof RequestError && error.reason === "NOT_READY")
+    notice("This node has no status yet. If that persists, give --server the URLs of all nodes");
   throw error;
 }
 

@@ -362,6 +362,16 @@ const cases: readonly Case[] = [
     ],
   },
   {
+    name: "a voter that was restarted as an observer, after another has taken its place",
+    voters: ["a", "b", "c", "d"],
+    nodes: { c: { role: ServerRole.OBSERVER }, d: {} },
+    expected: [
+      "warning: There are 4 voters: the cluster survives no more failures than with 3 | Start another node with these nodes in --seeds, " +
+        'or remove a voter with "tailrace cluster remove"',
+      'warning: These nodes were started as observers, but are still voters: c | Run "tailrace cluster remove c"',
+    ],
+  },
+  {
     name: "a voter that was restarted as an observer, and no node to take its place",
     nodes: { c: { role: ServerRole.OBSERVER } },
     expected: [

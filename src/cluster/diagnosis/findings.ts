@@ -181,14 +181,26 @@ function noMajority(overview: Overview, nowMs: number): Finding {
       : `A new disk can't vote until a majority admits it, so waiting doesn't help. Start ${listed(missing)} with the earlier data, and nothing is lost`;
   return problem(
     `The cluster has no majority: ${intact.length} of ${voters.length} voters ${up}, and ${needed} ${needed === 1 ? "is" : "are"} needed. Missing: ${which.join(", ")}`,
-    `${start}. ${aloneAdvice(overview, "the disks is permanently lost", intact)}`,
+    `${replacedAdvice(overview)}${start}. ${aloneAdvice(overview, "the disks is permanently lost", intact)}`,
   );
 }
 
-function aloneAdvice({ servers }: Overview, condition: string, intact: readonly string[]): string {
+/** After a recovery, the old cluster still lacks its majority. A second repair would go back to an older folder. */
+function replacedAdvice({ cluster: { newerClusterNodeIds: nodes } }: Overview): string {
+  if (nodes.length === 0) return "";
+  return (
+    `A newer cluster runs on ${listed(nodes)}, so ask it for its status first. If it comes from a repair or a restore, don't repair again: ` +
+    "stop the nodes of this old cluster, move their data folders away, and start them with empty ones. Otherwise: "
+  );
+}
+
+function aloneAdvice({ cluster, servers }: Overview, condition: string, intact: readonly string[]): string {
   const survivors = intact.length > 0 ? ` (still intact: ${listed(intact)})` : "";
-  const observers = servers.flatMap(({ id, role, isVoter }) => (role === ServerRole.OBSERVER && !isVoter ? id : []));
-  const compare = observers.length > 0 ? `. ${compareObserversHint(listed(observers))}` : "";
+  const seen = servers.flatMap(({ id, role, isVoter }) => (role === ServerRole.OBSERVER && !isVoter ? id : []));
+  // After a restart without a leader, no node knows of an observer that is down.
+  const unseen = cluster.streamsUnknown ? "an observer, if there is one," : "";
+  const observers = listed(seen) || unseen;
+  const compare = observers && `. ${compareObserversHint(observers)}`;
   return (
     `Only if a majority of ${condition}, stop all nodes, copy their folders, and run "tailrace repair DIR --alone --save-plan plan.json" ` +
     `on the most complete one${survivors}${compare}. Records that the repaired folder lacks are lost: see "A majority is lost" in ` +
@@ -478,14 +490,10 @@ function votingObservers(overview: Overview): Finding[] {
   if (first === undefined) return [];
   const [next] = spareServers(overview);
   const remove = `"tailrace cluster remove ${first.id}"`;
-  return [
-    warning(
-      `These nodes were started as observers, but are still voters: ${listed(voting.map(({ id }) => id))}`,
-      next
-        ? `Run "tailrace cluster add ${next.id}", then ${remove}`
-        : `Start ${first.id} with --role voter, or add another voter and run ${remove}`,
-    ),
-  ];
+  const what = `These nodes were started as observers, but are still voters: ${listed(voting.map(({ id }) => id))}`;
+  if (overview.cluster.voters.length > overview.cluster.votersWanted) return [warning(what, `Run ${remove}`)];
+  if (next) return [warning(what, `Run "tailrace cluster add ${next.id}", then ${remove}`)];
+  return [warning(what, `Start ${first.id} with --role voter, or add another voter and run ${remove}`)];
 }
 
 function idle(overview: Overview, server: Server): Finding[] {

@@ -114,6 +114,7 @@ function clusterOf(responses: readonly StatusResponse[], own: ReadonlyMap<string
     systemStreams,
     streamsUnknown,
     ...(downgrade && { downgrade }),
+    newerClusterNodeIds: [...new Set(clusters.flatMap((cluster) => cluster.newerClusterNodeIds))].sort(),
     // Add up the nodes' counts, because each node reports only the streams that it leads.
     underReplicated: clusters.reduce((sum, { underReplicated }) => sum + underReplicated, 0n),
     underReplicatedStreams: [...new Set(clusters.flatMap((cluster) => cluster.underReplicatedStreams))].sort(),

@@ -108,6 +108,7 @@ function openView(routing: Routing, rewindConsumers: RewindConsumers): LocalView
       if (!isDone) throw new Error("its address is unknown");
     },
     votersWanted: cluster.votersWanted,
+    newerClusterNodeIds: () => membership.foreignSeeds.flatMap(({ node, isNewer }) => (isNewer ? node : [])),
     watch,
     sweep,
     healths: new PeerHealthCache(askHealthOf, options.host.clock),

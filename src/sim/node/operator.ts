@@ -221,6 +221,11 @@ export class Operator {
       await machine.stop();
       return true;
     }
+    const [, surplus] = advice(/still voters: .*\. Run "tailrace cluster remove (\w+)"/) ?? [];
+    if (surplus)
+      await commands.call(`cluster remove ${surplus}`, ({ cluster }, to) =>
+        cluster.removeVoter({ nodeId: surplus }, to),
+      );
     if (commands.isArchiveIdLost && advice(/the archive of another cluster/)) {
       await cluster.archive
         .clientOf(world.app)

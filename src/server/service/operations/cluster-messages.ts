@@ -36,6 +36,7 @@ export function clusterMessage(status: ClusterStatus, streamsMax: number): Clust
     term: fromPosition(status.term),
     voters: [...status.voters],
     votersWanted: status.votersWanted,
+    newerClusterNodeIds: [...(status.newerClusterNodeIds ?? [])],
     streams: fromPosition(status.streams),
     systemStreams: fromPosition(status.systemStreams ?? 0),
     streamsUnknown: status.streamsUnknown ?? false,

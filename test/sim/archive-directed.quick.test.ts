@@ -529,10 +529,10 @@ describe("reads", () => {
     for (const repair of [() => cluster.store.objects.set(key, object), () => cluster.trim(ledger, 30)]) {
       cluster.store.objects.delete(key);
       await archive.check(ledger.id, cluster.list(ledger), 0);
-      await archive.retryBadObjects();
+      await archive.retryFailedReads();
       assert.match(cluster.problems(ledger), /is missing/);
       await repair();
-      await archive.retryBadObjects();
+      await archive.retryFailedReads();
       assert.equal(cluster.problems(ledger), "");
     }
     assert.equal(archive.counts.badObjects, 4);

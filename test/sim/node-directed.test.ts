@@ -1,6 +1,7 @@
 /** Faults that random runs of the whole node have found. Each test takes the steps that matter. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createClient } from "@connectrpc/connect";
 import { keyOf } from "../../src/archive/pieces.ts";
 import { createBackup } from "../../src/backup/create-backup.ts";
 import { Hold } from "../../src/backup/hold.ts";
@@ -25,6 +26,7 @@ import { dataFolder, type Machine } from "../../src/sim/node/machine.ts";
 import { openStage, type Stage } from "../../src/sim/node/run.ts";
 import { simulate } from "../../src/sim/node/simulation.ts";
 import { World } from "../../src/sim/node/world.ts";
+import { ArchiveService } from "../../src/wire/gen/tailrace/v1/archive_pb.ts";
 
 /** So large that each record goes to a segment. */
 const large = { paddingMin: 20_000, paddingMax: 20_000 };
@@ -174,6 +176,26 @@ directed(
     await operator.cure();
     await world.sleep(31_000);
     assert.deepEqual(findingsOf(present(await operator.commands.status(), "a node answers"), 0), []);
+  },
+);
+
+directed(
+  "after an outage of the bucket, archive status ends the report of failed reads",
+  { options: { archive } },
+  async ({ app, operator, scene }) => {
+    const { cluster, world } = scene;
+    const findings = async () => findingsOf(present(await operator.commands.status(), "a node answers"), 0);
+    app.feed("s", { count: 10, localRetentionAgeMs: 1_000, ...large });
+    await Promise.all(scene.loops);
+    await world.sleep(20_000);
+    cluster.archive.steer = () => "fails";
+    await assert.rejects(
+      cluster.through(cluster.machineOf("a").url, ({ services }) => services.log.read({ stream: "s" })),
+    );
+    cluster.archive.steer = () => undefined;
+    assert.match(JSON.stringify(await findings()), /reads from the archive fail/);
+    await createClient(ArchiveService, cluster.transportTo(cluster.machineOf("a").url)).getArchiveStatus({});
+    assert.doesNotMatch(JSON.stringify(await findings()), /reads from the archive fail/);
   },
 );
 

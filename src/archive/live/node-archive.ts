@@ -139,9 +139,9 @@ export class NodeArchive implements StreamArchive {
     return checkObjects(this.#cache, streamId, list, startIndex);
   }
 
-  /** Brings `problems` up to date with objects that were bad. @throws {ArchiveError} */
-  retryBadObjects(): Promise<void> {
-    return this.#cache.retryBad((id, { end }) => {
+  /** Brings `problems` up to date with downloads that have failed. */
+  retryFailedReads(): Promise<void> {
+    return this.#cache.retryFailed((id, { end }) => {
       const stream = this.#streams?.byId(id);
       return stream?.log.replica !== undefined && end.offset > stream.logStart;
     });

@@ -29,16 +29,13 @@ type StreamRef = Pick<ListedStream, "id" | "name">;
 
 /** A download has failed. */
 interface Failure {
+  readonly streamId: number;
+  readonly object: ArchiveObject;
   readonly atMs: number;
   /** The cause is this node's own credentials or settings, so another node may succeed. */
   readonly isOwn?: boolean;
   /** Set if the cluster's own store has answered, but the object was missing or invalid. */
-  readonly bad?: {
-    readonly streamId: number;
-    readonly object: ArchiveObject;
-    readonly why: string;
-    readonly sinceMs: number;
-  };
+  readonly bad?: { readonly why: string; readonly sinceMs: number };
 }
 
 interface Download {
@@ -128,19 +125,24 @@ export class ObjectCache {
     const last = this.#failures.get(key);
     // Two failures far apart don't show that the object was bad all the time.
     const sinceMs = last?.bad && atMs - last.atMs < badObjectMaxMs ? last.bad.sinceMs : atMs;
-    setNewest(this.#failures, key, { atMs, bad: { streamId, object, why: content, sinceMs } }, failuresMax);
+    setNewest(this.#failures, key, { streamId, object, atMs, bad: { why: content, sinceMs } }, failuresMax);
     report("read", `${key} in ${store.name} is ${content}. Run "tailrace archive check".`);
     return content;
   }
 
-  /** Fetches the last few bad objects again, because an operator may have put them back, or trimmed their records. */
-  async retryBad(isNeeded: (streamId: number, object: ArchiveObject) => boolean): Promise<void> {
-    const needed = [...this.#failures].flatMap(([key, { bad }]) => {
-      if (bad === undefined || isNeeded(bad.streamId, bad.object)) return bad ?? [];
+  /** Repeats the last few failed downloads: the store may be back, an object restored, or its records trimmed. */
+  async retryFailed(isNeeded: (streamId: number, object: ArchiveObject) => boolean): Promise<void> {
+    const needed = [...this.#failures].flatMap(([key, failure]) => {
+      if (isNeeded(failure.streamId, failure.object)) return failure;
       this.#forgetFailure(key);
       return [];
     });
-    await Promise.all(needed.slice(-retriedAtOnce).map(({ streamId, object }) => this.fetch(streamId, object)));
+    try {
+      await Promise.all(needed.slice(-retriedAtOnce).map(({ streamId, object }) => this.fetch(streamId, object)));
+    } catch (error) {
+      if (!(error instanceof ArchiveError)) throw error;
+      this.#context.report("read", error.message);
+    }
   }
 
   #use(key: string): Content | undefined {
@@ -229,7 +231,7 @@ export class ObjectCache {
       return content;
     } catch (error) {
       if (!(error instanceof ArchiveError)) throw error;
-      const failure = { atMs: this.#context.clock.monotonicMs(), isOwn: error.kind !== "failure" };
+      const failure = { streamId, object, atMs: this.#context.clock.monotonicMs(), isOwn: error.kind !== "failure" };
       setNewest(this.#failures, key, failure, failuresMax);
       this.#context.report("read", error.message);
       return undefined;

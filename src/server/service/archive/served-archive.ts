@@ -103,7 +103,7 @@ export class ServedArchive implements ArchiveView {
   readonly #location: string;
   readonly #cacheBytes: number;
   readonly #readOwner = shared(() => this.#created.then(() => this.live.ownership.read()));
-  readonly #retryBadObjects = shared(() => this.live.retryBadObjects());
+  readonly #retryFailedReads = shared(() => this.live.retryFailedReads());
   /** The same for each attempt, because the write of a failed one may still arrive. */
   readonly #claimId: string;
   readonly #claim = shared(() =>
@@ -180,7 +180,7 @@ export class ServedArchive implements ArchiveView {
   }
 
   async status(): Promise<ArchiveNode> {
-    const retried = settlesWithin(this.#clock, this.#retryBadObjects(), archiveProbeMaxMs);
+    const retried = settlesWithin(this.#clock, this.#retryFailedReads(), archiveProbeMaxMs);
     const [ownership, isLoaded] = await Promise.all([this.#ownership(), this.#loadStreams(), retried]);
     const { backlog, lastSweepMicros, cachedBytes } = this.live;
     const failedClaim = this.#isInUse ? undefined : this.#failedClaim;
@@ -321,7 +321,7 @@ export class ServedArchive implements ArchiveView {
     return true;
   }
 
-  /** Nothing repeats a failed read, so its error ages. */
+  /** Only `status` repeats a failed read, so its error ages. */
   get #problems(): Problem[] {
     const readsSinceMicros = this.#clock.nowMicros() - readErrorMaxAgeMs * 1000;
     return this.live.problems.filter(

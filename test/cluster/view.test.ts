@@ -390,6 +390,7 @@ describe("a cluster of three", () => {
       const { servers, term, leader, ...rest } = await viewAt(asked);
       assert.ok(term > 0 && leader !== undefined);
       assert.deepEqual(rest, {
+        newerClusterNodeIds: [],
         ...{ id: "c1", voters: founders, votersWanted: 3, streams: 3, leaderless: { count: 0, first: [] } },
         ...{ systemStreams: 0, streamsUnknown: false },
         underReplicated: { count: 0, first: [] },
@@ -527,10 +528,10 @@ describe("a cluster of three", () => {
       await until(async () => (await viewAt(asked)).leader !== undefined);
       const left = founders.filter((id) => id !== "b");
       assert.deepEqual(await get(asked).cluster.removeVoter("b", false, requester), left);
-      assert.deepEqual(catalogue.chosen, { added: [], removed: ["b"], lostDisks: [] });
+      assert.deepEqual(catalogue.chosen, { added: [], removed: ["b"], lostDisks: [], excluded: [], observers: [] });
       await until(async () => (await viewAt("b")).voters.length === 2);
       assert.deepEqual(await get(asked).cluster.addVoter("b", requester), founders);
-      assert.deepEqual(catalogue.chosen, { added: ["b"], removed: [], lostDisks: [] });
+      assert.deepEqual(catalogue.chosen, { added: ["b"], removed: [], lostDisks: [], excluded: [], observers: [] });
     }
   });
 

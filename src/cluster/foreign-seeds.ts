@@ -10,11 +10,13 @@ import type { ForeignSeed } from "../membership/discovery.ts";
 /** Maximum number of seeds that a message names. */
 const namesMax = 3;
 
-const strayHint =
-  "Correct --seeds, or start the other node with its folder of this cluster. If it has none, start it with an empty data folder, and keep its old one";
+const olderHint =
+  "That cluster is older. If this one has replaced it after a repair or a restore, stop that node, move its data folder away, and start it " +
+  "with an empty one. Otherwise, correct --seeds";
 const replacedHint =
   "That cluster is newer. If it comes from a repair or a restore, it has replaced this one: stop this node, move its data folder away, " +
-  `and start it with an empty one. Don't repair again. Otherwise: ${strayHint}`;
+  "and start it with an empty one. Don't repair again. Otherwise, correct --seeds, or start the other node with its folder of this cluster. " +
+  "If it has none, start it with an empty data folder, and keep its old one";
 
 /** Says which seeds are wrong, and what to do. Undefined if there are none. */
 export function foreignSeedsWords(
@@ -28,7 +30,7 @@ export function foreignSeedsWords(
   const which =
     seeds.length === 1 ? "a seed belongs to another cluster" : `${seeds.length} seeds belong to other clusters`;
   const why = `${which}: ${named.join(", ")}${seeds.length > namesMax ? " and more" : ""}`;
-  if (!isSoleVoter) return { why, todo: seeds.some(({ isNewer }) => isNewer) ? replacedHint : strayHint };
+  if (!isSoleVoter) return { why, todo: seeds.some(({ isNewer }) => isNewer) ? replacedHint : olderHint };
   return {
     why: `${why}. This node is the only voter of its cluster, and accepts no appends or other changes meanwhile`,
     todo:

@@ -22,7 +22,7 @@ export function planLines(plan: RepairPlan): string[] {
         "other nodes had is lost, and nodes of the old cluster are rejected",
     );
     if (catalogue?.streams.length === 0)
-      lines.push("streams: none. If this node was restarted empty, choose another folder");
+      lines.push("warning: this folder has no streams. If its node was restarted empty, repair another folder instead");
     const others = checked.names.facts.chosen.observers?.filter((node) => node !== checked.id.id?.nodeId) ?? [];
     if (others.length > 0) lines.push(`observers: not asked. ${compareObserversHint(others.join(", "))}`);
   }

@@ -362,6 +362,15 @@ const cases: readonly Case[] = [
     ],
   },
   {
+    name: "a removed node that has died, before gossip has noticed",
+    nodes: { d: { isRemoved: true, health: ServerHealth.UNSPECIFIED } },
+    unreached: [refusing("d")],
+    answered: ["a", "b", "c"],
+    expected: [
+      "warning: Node d was removed and does not answer, so the streams that it may still hold were not checked | Check again in a few seconds",
+    ],
+  },
+  {
     name: "a voter that was restarted as an observer, after another has taken its place",
     voters: ["a", "b", "c", "d"],
     nodes: { c: { role: ServerRole.OBSERVER }, d: {} },

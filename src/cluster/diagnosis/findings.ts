@@ -386,6 +386,11 @@ function dead(overview: Overview, server: Server, nowMs: number): Finding[] {
     const what = `Node ${id} answers this command, but other nodes can't reach it`;
     return [warning(what, `Check that the other nodes can reach its peer port, ${server.peerAddress}`)];
   }
+  // Until gossip has noticed the failure, no node reports the streams that wait for a former voter.
+  if (server.isRemoved && mayHaveVoted(server) && isUpByGossip(server) && !isUp(overview, server)) {
+    const what = `Node ${id} was removed and does not answer, so the streams that it may still hold were not checked`;
+    return [warning(what, "Check again in a few seconds")];
+  }
   // Without a majority, `quorum` has already named the missing voters, and they can't be removed.
   if (!isVoter || isUp(overview, server) || !hasMajority(overview)) return [];
   const what = `Voter ${id} is down: ${observedState(overview, server, nowMs)}`;

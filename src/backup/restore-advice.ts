@@ -1,5 +1,5 @@
 /**
- * What an operator must know and do after a restore.
+ * The warnings and next steps that `tailrace restore` prints.
  * @module
  */
 import type { Manifest } from "../archive/manifest.ts";

@@ -9,7 +9,7 @@ import { setNewest } from "../base/bounded-map.ts";
 import { isSilentServer } from "../base/http2-errors.ts";
 import { errorMessageOf } from "../base/thrown.ts";
 import type { Clock } from "../host/clock.ts";
-import { clusterTimeMicros } from "../model/cluster-id.ts";
+import { isOlderCluster } from "../model/cluster-id.ts";
 import type { NodeId } from "../raft/types.ts";
 import { KnownPeers } from "./known-peers.ts";
 import { Prober } from "./prober.ts";
@@ -223,8 +223,7 @@ export class Discovery {
     const foreign = new Map<string, ForeignSeed>();
     for (const seed of this.#seeds.values()) {
       if (!seed || seed.clusterId === "" || seed.clusterId === ownClusterId) continue;
-      const isNewer = clusterTimeMicros(seed.clusterId) > clusterTimeMicros(ownClusterId);
-      foreign.set(seed.instance, { ...seed, isNewer });
+      foreign.set(seed.instance, { ...seed, isNewer: isOlderCluster(ownClusterId, seed.clusterId) });
     }
     return [...foreign.values()];
   }
@@ -445,9 +444,7 @@ export class Discovery {
       setNewest(this.#copies, node, { address: peerAddress, original: address, atMs: clock.monotonicMs() }, copiesMax);
       return what;
     }
-    const ownId = own().clusterId;
-    const isOlder = clusterId !== "" && ownId !== "" && clusterTimeMicros(clusterId) < clusterTimeMicros(ownId);
-    const older = isOlder ? ", whose data folder belongs to an older cluster" : "";
+    const older = isOlderCluster(clusterId, own().clusterId) ? ", whose data folder belongs to an older cluster" : "";
     const what = `two processes run as node "${node}": one at ${address}, another at ${peerAddress}${older}`;
     const hint = "Stop one of them, or start it with another --node-id and a new data folder, and keep its old one";
     throttledLog.report(`name ${node}`, `${capitalized(what)}. ${hint}`, "error");

@@ -19,4 +19,9 @@ export function clusterTimeMicros(clusterId: string): number {
   return Number.parseInt(clusterId.slice(0, timeDigits), 16) * 1000;
 }
 
+/** False if either id is empty, as that of a node without a cluster. */
+export function isOlderCluster(clusterId: string, than: string): boolean {
+  return clusterId !== "" && than !== "" && clusterTimeMicros(clusterId) < clusterTimeMicros(than);
+}
+
 const timeDigits = 12;

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "../../test/support/properties.ts";
-import { encodeName } from "./name-segment.ts";
+import { decodeName, encodeName } from "./name-segment.ts";
 
 test("names have the documented segments", () => {
   const segments = {
@@ -24,7 +24,11 @@ test("names have the documented segments", () => {
 test("a segment is valid in a stream name, and determines its name", () => {
   const check = (name: string) => {
     assert.match(encodeName(name), /^[\w-]+$/);
-    assert.equal(decodeURIComponent(encodeName(name).replaceAll("_", "%")), name);
+    assert.equal(decodeName(encodeName(name)), name);
   };
   fc.assert(fc.property(fc.oneof(fc.string({ minLength: 1 }), fc.string({ unit: "binary", minLength: 1 })), check));
+});
+
+test("a segment that no name has is not decoded", () => {
+  for (const segment of ["", "_41", "_7c", "a_", "_FF", "a.b"]) assert.equal(decodeName(segment), undefined, segment);
 });

@@ -16,6 +16,16 @@ export function encodeName(name: string): string {
   return name.replace(/[^a-zA-Z0-9-]/gu, escaped) || "_";
 }
 
+/** The inverse of `encodeName`. Undefined if no well-formed text has this segment. */
+export function decodeName(segment: string): string | undefined {
+  try {
+    const name = segment === "_" ? "" : decodeURIComponent(segment.replaceAll("_", "%"));
+    return encodeName(name) === segment ? name : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
 /** `TextEncoder` would give all unpaired surrogates the same bytes. Here each gets the three bytes of its number. */
 function escaped(character: string): string {
   const unit = character.charCodeAt(0);

@@ -2,7 +2,7 @@ import { allowsSettings, includedIn, type Operation, operations } from "../../ac
 import { coversSubject, operationsOf, type Policy, rolePrefix } from "../../access/policy.ts";
 import type { Rule } from "../../access/rule.ts";
 import { shellWord } from "../../base/shell-word.ts";
-import { encodeName } from "../../model/name-segment.ts";
+import { decodeName } from "../../model/name-segment.ts";
 import { hasVariable } from "../../model/pattern-template.ts";
 import { coversStream } from "../../model/stream-pattern.ts";
 import type { Removal } from "./policy-changes.ts";
@@ -41,9 +41,8 @@ export function policyHints(policy: Policy): readonly string[] {
 export function encodedNameHints(subject: string): readonly string[] {
   const idAt = subject.lastIndexOf(":") + 1;
   const segment = subject.slice(idAt).replace(/\*$/, "");
-  const latin1 = segment.replace(/_([\dA-F]{2})/g, (_, hex) => String.fromCharCode(Number.parseInt(hex, 16)));
-  const id = Buffer.from(latin1, "latin1").toString();
-  if (id === segment || encodeName(id) !== segment || /\p{Cc}/u.test(id)) return [];
+  const id = decodeName(segment);
+  if (!id || id === segment || /\p{Cc}/u.test(id)) return [];
   const meant = subject.slice(0, idAt) + id + subject.slice(idAt + segment.length);
   return [
     `${segment} looks like the encoded id in a stream's name, but a block needs the id itself. ` +

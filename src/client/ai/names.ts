@@ -2,7 +2,7 @@
  * The names of a chat's streams.
  * @module
  */
-import { encodeName } from "../../model/name-segment.ts";
+import { decodeName, encodeName } from "../../model/name-segment.ts";
 
 export interface ChatPlace {
   /** The prefix of the signed-in user's streams, such as `users/alice/`. */
@@ -41,9 +41,6 @@ export function placeOf(name: string, kind: "chat" | "answer"): ChatPlace | unde
   const pattern = kind === "chat" ? /^(.*)chats\/([\w-]+)$/ : /^(.*)answers\/([\w-]+)\/[\w-]+$/;
   const [, prefix, segment = ""] = pattern.exec(name) ?? [];
   if (prefix === undefined || /shares\/[\w-]+\/$/.test(prefix)) return undefined;
-  try {
-    return { prefix, chatId: segment === "_" ? "" : decodeURIComponent(segment.replaceAll("_", "%")) };
-  } catch {
-    return undefined;
-  }
+  const chatId = decodeName(segment);
+  return chatId === undefined ? undefined : { prefix, chatId };
 }

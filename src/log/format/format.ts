@@ -264,7 +264,6 @@ export const idFile = {
   diskIdAt: 16,
   nodeIdBytesAt: 32,
   nodeIdAt: 33,
-  nodeIdMaxBytes: 95,
   /** "TRID". */
   magic: 0x44495254,
 } as const;

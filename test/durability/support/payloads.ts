@@ -4,9 +4,6 @@
  */
 import { putU32, putU64 } from "../../../src/base/bytes.ts";
 
-/** Serial and group come first. */
-export const payloadMinBytes = 12;
-
 /** The payload with this serial; only its length can be chosen. */
 export function payloadOf(group: number, serial: number, bytes: number): Uint8Array {
   const payload = new Uint8Array(bytes);

@@ -201,8 +201,6 @@ const runs = {
   },
 } as const satisfies Record<string, SteeredRun>;
 
-export type RunName = keyof typeof runs;
-
 export const allRuns: Readonly<Record<string, SteeredRun>> = runs;
 
 /** @throws {RangeError} if there is no run with this name. */

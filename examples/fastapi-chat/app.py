@@ -71,7 +71,7 @@ app = FastAPI(lifespan=lifespan)
 async def session(user: User):
     token = sign_token(BACKEND_KEY, user, scope=[Scope(["view"], patterns=["users/{sub}/*"])])
     place = {"nodes": NODES, "prefix": prefix_of(user), "store": bool(DATABASE_URL)}
-    return {"user": user, "token": token, "model": model.model_name, **place}
+    return {"user": user, "token": token, "model": getattr(model, "model_name", model), **place}
 
 
 @app.post("/api/chat")

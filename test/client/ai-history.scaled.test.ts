@@ -397,6 +397,47 @@ test("a following tab reports a failed load, and outlasts a backend without the 
   });
 });
 
+test("a tab keeps its chat while another backend moves it into a store", { ...slow, ...needsPostgres }, async () => {
+  using app = chatApp(tailrace);
+  let reads = 0;
+  const fetch = (_, init) => {
+    reads += Number(init.body.includes("readChat"));
+    return app.route(init);
+  };
+  const chat = await app.open({ isNew: true, follow: true, page: { store: true, fetch } });
+  await chat.sendMessage({ text: "one" });
+  // Only its tail can show the tab this turn, so the tail is open.
+  await (await app.open()).sendMessage({ text: "two" });
+  await untilShown(chat, turns("one", "two"));
+  await app.streams();
+  reads = 0;
+  await moveChats({ ...app.options, store: database });
+  await until(() => reads >= 2);
+  assert.deepEqual([textsOf(chat), chat.error], [turns("one", "two"), undefined]);
+  app.options.store = database;
+  await chat.sendMessage({ text: "three" });
+  assert.deepEqual(await app.stored(), turns("one", "two", "three"));
+});
+
+test("a question in a tab that has lost sight of its chat drops no message", {
+  ...slow,
+  ...needsPostgres,
+}, async (t) => {
+  using app = chatApp(tailrace);
+  await (await app.open()).sendMessage({ text: "one" });
+  const chat = await app.open({ page: { store: true } });
+  await app.streams();
+  await moveChats({ ...app.options, store: database });
+  t.after(app.transport().follow(chat));
+  await until(() => chat.error?.reason === "gone" && chat.messages.length === 0);
+  app.options.store = database;
+  await chat.sendMessage({ text: "two" });
+  assert.deepEqual([chat.error?.reason, await app.stored()], ["stale", turns("one")]);
+  await untilShown(chat, [...turns("one"), "two"]);
+  await chat.sendMessage();
+  assert.deepEqual(await app.stored(), turns("one", "two"));
+});
+
 test("at a quota's limit the old chats go on, and deleting one makes room", slow, async () => {
   using app = chatApp(tailrace);
   await tailrace.services.streams.setQuota({ quota: { prefix: app.prefix, maxStreams: 3n, maxBytes: 1_000_000n } });

@@ -36,6 +36,8 @@ export class ChatReader {
   readonly #context: PageContext;
   #log = emptyLog;
   #isLogFromStore: boolean;
+  /** A chat's stream is closed just before the chat moves into a store. */
+  #isMoving = false;
   /** The last answer that was read to its end. */
   #ended: { readonly answerId: string; readonly answer: Answer } | undefined;
   /** Calls share their reads. */
@@ -128,7 +130,7 @@ export class ChatReader {
           if (!hasStore) await this.#take({ text: value, position });
           if (hasStore || JSON.parse(value).type !== "piece") onChange();
         }
-        // A stream is closed just before its chat moves into a store.
+        this.#isMoving ||= !ended.aborted && route.expectsStore;
         if (!ended.aborted) await pause(moveAfterMs, ended, true).then(onChange);
         if (!ended.aborted) await pause(storePollMs, ended, true);
       } catch (error) {
@@ -144,7 +146,8 @@ export class ChatReader {
     if (route.hasStore || (this.#isLogFromStore && this.#log.position)) await this.#readFrom("store");
     else if ((await this.#readFrom("cluster")) || !(route.expectsStore || wasWatched)) return this.#log.state;
     else await this.#readFrom("store").catch((error) => route.expectsStore && Promise.reject(error));
-    if (!route.hasStore) await this.#readFrom("cluster");
+    // Otherwise a backend that lacks the store would make a moved chat look deleted.
+    if (!route.hasStore && !(await this.#readFrom("cluster")) && this.#isMoving) throw new ChatError("unavailable");
     return this.#log.state;
   }
 

@@ -36,6 +36,9 @@ const abortedWaitMaxMs = 10_000;
 /** The SDK has no public event for a change of status. */
 const busyPollMs = 50;
 
+/** `seen` in a tab whose chat has vanished. If the chat was only moved, it has no such turn, so the tab is stale. */
+const vanishedTurn = "vanished";
+
 /** Shared by all tabs, because a component may create a transport in each render. */
 let latestResume: { readonly chatId: string } | undefined;
 
@@ -272,7 +275,7 @@ export class Tab implements ChatTransport<UIMessage> {
     if (this.#loaded?.failure) this.#loaded = {};
     if (!draft || turn?.answerId !== this.#seen) this.#failure = undefined;
     this.#draft = draft;
-    this.#seen = turn?.answerId ?? this.#seen;
+    this.#seen = turn?.answerId ?? (this.#seen && vanishedTurn);
     this.#shown = versionOf(turn);
     this.#mayLackMessages = false;
     return true;

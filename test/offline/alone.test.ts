@@ -83,7 +83,7 @@ describe("a folder whose cluster is lost", () => {
     assert.equal(code, 0);
     assert.match(
       stdout.toString(),
-      /Access tokens are not kept\n.*"small".*will be empty.*again without --dry-run\n$/s,
+      /Access tokens are not kept\n.*"small".*will be empty.*Streams that start empty: 1\..*again without --dry-run\n$/s,
     );
     assert.deepEqual(fingerprint(folder), before);
   });

@@ -31,6 +31,10 @@ export interface RepairFlags extends RepairOptions, PlanOptions {
 
 const endsNote = "Each offset is where this folder's copy ends. If no other node had more, nothing is lost.";
 
+/** With thousands of streams, the lists don't show which of several folders is the best. */
+const emptiedNote = (count: number) =>
+  `Streams that start empty: ${count}. Repair the folder with the fewest, and keep the others: they may have these streams.`;
+
 /** Receives the command's output. */
 interface Report {
   readonly print: Print;
@@ -109,6 +113,7 @@ async function showPlan(folder: string, options: RepairFlags, report: Report): P
       }
       const isIntact = (options.alone || options.newDiskId) && !isCorrupt(checked);
       const flags = [...(isIntact ? [] : ["with --accept-loss"]), ...(options.dryRun ? ["without --dry-run"] : [])];
+      const emptied = new Set([...plan.emptied, ...plan.bare]).size;
       report.hasPlan = file !== undefined;
       const next =
         file === undefined
@@ -122,6 +127,7 @@ async function showPlan(folder: string, options: RepairFlags, report: Report): P
         "",
         ...(file === undefined ? [] : lossLines(losses)),
         ...(file !== undefined && options.alone ? [endsNote] : []),
+        ...(options.alone && emptied > 0 ? [emptiedNote(emptied)] : []),
         ...(losesNothing(plan) ? ["The repair loses nothing."] : []),
         `Nothing was changed. Back up the folder, then run ${next}`,
       ]);

@@ -2,6 +2,7 @@
  * Part of `npm run check`: compares the mutants with the markers in the source, and prints any mismatches.
  * @module
  */
+import { readFileSync } from "node:fs";
 import { join, relative } from "node:path";
 import { lists } from "./lists.ts";
 import { findMarkers, type Marker } from "./markers.ts";
@@ -26,6 +27,16 @@ for (const rule of new Set(changes.map((change) => change.rule))) {
 }
 for (const marker of markers.filter(({ rule }) => !changes.some((change) => change.rule === rule))) {
   problems.push(`${placeOf(marker)}: the rule "${marker.rule}" has no mutant. Add one to test/sim/mutants/.`);
+}
+// Otherwise only `test:long` would notice that a mutant no longer compiles.
+for (const { rule, instead } of changes) {
+  const marker = markers.find((each) => each.rule === rule);
+  for (const name of (marker && instead?.match(/#\w+/g)) ?? []) {
+    if (!readFileSync(marker.path, "utf8").includes(name))
+      problems.push(
+        `${placeOf(marker)}: a mutant of "${rule}" uses ${name}, which this file lacks. Update the mutant.`,
+      );
+  }
 }
 for (const [i, { broken }] of mutants.entries()) {
   if (mutants.findIndex((mutant) => mutant.broken === broken) < i) problems.push(`Two mutants are called "${broken}".`);

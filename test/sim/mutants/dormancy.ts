@@ -104,7 +104,7 @@ export const dormancy: Mutants = {
     {
       broken: "a replica is current once one other voter has the same log",
       rule: "all-voters-confirm-the-end",
-      instead: "this.#wasCurrent = true;",
+      instead: "replica.wasCurrent = true;",
       fails: `${scenes} > after a start a replica is current`,
     },
     {

@@ -3,6 +3,7 @@
  * @module
  */
 import { type ChildProcess, spawn } from "node:child_process";
+import { setMaxListeners } from "node:events";
 import * as fs from "node:fs";
 import * as http from "node:http";
 import * as https from "node:https";
@@ -42,6 +43,8 @@ export async function runDevNode(options: DevNodeOptions): Promise<boolean> {
   const { url, stop, log, pidFile, onReady } = options;
   let child: ChildProcess | undefined;
   let wasReady = false;
+  // Each node adds its own listeners, which is no leak.
+  setMaxListeners(0, process, stop);
   // Don't leave the node running if this process exits abruptly.
   process.once("exit", () => child?.kill("SIGKILL"));
   stop.addEventListener("abort", () => child?.kill("SIGTERM"));

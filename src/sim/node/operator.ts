@@ -172,7 +172,9 @@ export class Operator {
     const advice = (pattern: RegExp) =>
       findings.map(({ what, todo }) => pattern.exec(`${what}. ${todo}`)).find(Boolean);
     const hasLeader = overview !== undefined && !advice(/^The cluster (has no (majority|leader)|may have no leader)/);
-    const damagedVoters = [...this.damaged].filter(({ nodeId }) => this.#voters.includes(nodeId));
+    // A lost journal can undo the removal of voters whose machines are gone by now.
+    const intact = [...cluster.members].filter((machine) => !this.damaged.has(machine));
+    const damagedVoters = this.#voters.filter((id) => !intact.some(({ nodeId }) => nodeId === id));
     const isMajorityDamaged = 2 * damagedVoters.length >= this.#voters.length && this.damaged.size > 0;
 
     for (const machine of cluster.running) {

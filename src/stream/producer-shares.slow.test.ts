@@ -3,6 +3,8 @@ import { test } from "node:test";
 import { openFolder, temporaryFolder } from "../../test/support/data-folder.ts";
 import { ManualClock } from "../../test/support/manual-clock.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
+import { RecentValues } from "../base/recent-values.ts";
+import { ProducerShares } from "./producer-shares.ts";
 
 test("a user's streams unload their producers above its share, and still recognize each duplicate", {
   timeout: 60_000,
@@ -36,4 +38,17 @@ test("a user's streams unload their producers above its share, and still recogni
   assert.equal((await append(2, 10_500))?.startOffset, 10_500);
   streams.stop();
   await folder.close();
+});
+
+test("users who came once are forgotten, but not one whose producers are loaded", async (t) => {
+  let nowMs = 0;
+  const shares = new ProducerShares({ monotonicMs: () => nowMs });
+  const set = t.mock.method(RecentValues.prototype, "set");
+  const append = (name: string, kept: number) =>
+    shares.admit({ name, machine: { producerSizes: { kept } } }, { name }, {}, async () => ({}));
+  await append("loaded", 1);
+  const users = set.mock.calls[0].this;
+  for (; nowMs < 1_000_000; nowMs += 1_000) await append(`once-${nowMs}`, 0);
+  assert.ok(users.size < 100, `${users.size} users are remembered`);
+  assert.equal(users.get("loaded").batches, 1);
 });

@@ -27,6 +27,8 @@ const memberMax = { name: "member_producers_max", value: producerMemory.producer
 const throwawayWindowMs = 600_000;
 /** Limit on the idle users, and on the members, that are remembered. */
 const rememberedMax = 50_000;
+/** A user without loaded streams is forgotten after this time, which outlasts an append that is still loading one. */
+const idleUserMs = 60_000;
 
 interface SharedLog {
   readonly name: string;
@@ -38,6 +40,7 @@ interface User {
   /** The loaded streams, least recently used first. */
   readonly loaded: Set<Holding>;
   readonly reloads: TokenBucket;
+  usedAtMs: number;
   batches: number;
 }
 
@@ -98,12 +101,16 @@ export class ProducerShares {
 
   /** Makes the stream the user's most recent one. */
   #use(log: SharedLog, name: string): Holding {
-    const user = this.#users.get(name) ?? {
-      loaded: new Set(),
-      reloads: new TokenBucket(reloadsMaxPerS, this.#clock.monotonicMs()),
-      batches: 0,
-    };
-    this.#users.set(name, user);
+    const nowMs = this.#clock.monotonicMs();
+    let user = this.#users.get(name);
+    if (user === undefined) {
+      this.#users.sweep(
+        (each) => each.batches === 0 && nowMs - each.usedAtMs > idleUserMs && each.reloads.isFull(nowMs),
+      );
+      user = { loaded: new Set(), reloads: new TokenBucket(reloadsMaxPerS, nowMs), usedAtMs: nowMs, batches: 0 };
+      this.#users.set(name, user);
+    }
+    user.usedAtMs = nowMs;
     const holding = this.#holdings.get(log) ?? { log, user, batches: 0, appends: 0, reloadBatches: 0 };
     this.#holdings.set(log, holding);
     this.#count(holding, 0);

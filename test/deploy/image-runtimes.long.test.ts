@@ -42,6 +42,7 @@ describe("as process 1", unless(hasNamespaces, "namespaces need Linux and root")
   test("C116: with too small a heap, a node on Node.js doesn't exit with 0, and says why", { timeout }, async () => {
     const [node = "", ...args] = runtimePrograms.find(({ runtime }) => runtime === "node")?.program ?? [];
     const small = startAsInit([node, "--max-old-space-size=8", ...args], "small");
+    small.mayCrash = true;
     assert.notEqual(await small.ended, 0);
     assert.match(small.output(), /out of memory/);
   });

@@ -5,6 +5,7 @@ import { ManualClock } from "../../test/support/manual-clock.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
 import { RecentValues } from "../base/recent-values.ts";
 import { ProducerShares } from "./producer-shares.ts";
+import type { AppendResult } from "./types.ts";
 
 test("a user's streams unload their producers above its share, and still recognize each duplicate", {
   timeout: 60_000,
@@ -44,11 +45,13 @@ test("users who came once are forgotten, but not one whose producers are loaded"
   let nowMs = 0;
   const shares = new ProducerShares({ monotonicMs: () => nowMs });
   const set = t.mock.method(RecentValues.prototype, "set");
-  const append = (name: string, kept: number) =>
-    shares.admit({ name, machine: { producerSizes: { kept } } }, { name }, {}, async () => ({}));
+  const append = (name: string, kept: number) => {
+    const log = { name, machine: { producerSizes: { kept, logged: kept } }, replica: undefined };
+    return shares.admit(log, { name, isMember: false }, {}, async () => ({}) as AppendResult);
+  };
   await append("loaded", 1);
-  const users = set.mock.calls[0].this;
+  const users = set.mock.calls[0]?.this as RecentValues<{ batches: number }>;
   for (; nowMs < 1_000_000; nowMs += 1_000) await append(`once-${nowMs}`, 0);
   assert.ok(users.size < 100, `${users.size} users are remembered`);
-  assert.equal(users.get("loaded").batches, 1);
+  assert.equal(users.get("loaded")?.batches, 1);
 });

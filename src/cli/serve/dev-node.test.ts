@@ -9,7 +9,7 @@ test("the largest test cluster has no more exit listeners than the process allow
     for (const added of process.listeners("exit")) if (!listeners.includes(added)) process.off("exit", added);
     process.setMaxListeners(limit);
   });
-  const stop = AbortSignal.abort();
-  for (let nodes = 0; nodes < 25; nodes++) await runDevNode({ stop });
+  const options = { url: "", serveArgs: [], pidFile: "", log() {}, onReady() {}, stop: AbortSignal.abort() };
+  for (let nodes = 0; nodes < 25; nodes++) await runDevNode(options);
   assert.ok(process.listenerCount("exit") <= (process.getMaxListeners() || Number.POSITIVE_INFINITY));
 });

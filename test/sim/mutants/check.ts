@@ -29,13 +29,14 @@ for (const marker of markers.filter(({ rule }) => !changes.some((change) => chan
   problems.push(`${placeOf(marker)}: the rule "${marker.rule}" has no mutant. Add one to test/sim/mutants/.`);
 }
 // Otherwise only `test:long` would notice that a mutant no longer compiles.
-for (const { rule, instead } of changes) {
-  const marker = markers.find((each) => each.rule === rule);
-  for (const name of (marker && instead?.match(/#\w+/g)) ?? []) {
-    if (!readFileSync(marker.path, "utf8").includes(name))
-      problems.push(
-        `${placeOf(marker)}: a mutant of "${rule}" uses ${name}, which this file lacks. Update the mutant.`,
-      );
+for (const marker of markers) {
+  const source = readFileSync(marker.path, "utf8");
+  const texts = changes
+    .filter(({ rule }) => rule === marker.rule)
+    .map((one) => ("instead" in one ? one.instead : one.before));
+  for (const name of texts.join(" ").match(/#\w+/g) ?? []) {
+    if (!source.includes(name))
+      problems.push(`${placeOf(marker)}: a mutant of "${marker.rule}" uses ${name}, which this file lacks. Update it.`);
   }
 }
 for (const [i, { broken }] of mutants.entries()) {

@@ -140,11 +140,13 @@ longTest(
     const older = cluster.node("b");
     const excuses: MatrixOptions["excuses"] = ({ code, text }, { rpc, isScoped }) => {
       // The older node lacks some RPCs and fields.
-      if (code === "unimplemented") return /Quota|Stranded|Finalize|KeepAlive|Snapshot|AppendMany/.test(rpc);
+      if (code === "unimplemented")
+        return /Quota|Stranded|Finalize|KeepAlive|Snapshot|AppendMany|ResumeRetention/.test(rpc);
       if (rpc.endsWith("Snapshot") && /\/v1\/snapshots|SNAPSHOT_NOT_FOUND/.test(text)) return code === "not_found";
       if (rpc === "KeepAlive" && text.includes("/v1/keep-alive")) return code === "not_found";
-      if (text.includes("Invalid order")) return true;
+      if (/Invalid (order|preview_bytes)/.test(text)) return true;
       if (isScoped) return ["unauthenticated", "failed_precondition", "unavailable"].includes(code);
+      if (code === "ok" && rpc === "ListStreams") return !text.includes('"preview"');
       if (code === "ok") return rpc === "GetSnapshot" || (rpc.includes("Quota") && text === "{}");
       return code === "failed_precondition" && ["FinalizeUpgrade", "SetQuota", "SetSnapshot"].includes(rpc);
     };

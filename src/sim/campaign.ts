@@ -13,8 +13,6 @@ export interface Campaign<Profile extends string = string> {
   readonly seeds: number;
   readonly nodes?: number | undefined;
   readonly profile?: Profile | undefined;
-  /** Events that must occur. Defaults to the simulator's expected events if there are enough runs and no profile. */
-  readonly mustCover?: readonly string[] | undefined;
   /** Real time after which no further run starts. By default there is no limit. */
   readonly maxMs?: number | undefined;
   /** A file that receives each failing seed with its command. */
@@ -27,7 +25,7 @@ export interface CampaignReport {
   readonly counts: Tally;
   /** For each seed that failed: the error message, and the command that repeats it. */
   readonly failed: readonly string[];
-  /** Required events that never occurred. */
+  /** Expected events that never occurred, if there were enough runs and no profile. */
   readonly missing: readonly string[];
   readonly seconds: number;
 }
@@ -60,8 +58,8 @@ export async function runCampaign<Script, Profile extends string>(
     console.log(text);
     if (keep !== undefined) appendFileSync(keep, `${text}\n`);
   }
-  const usual = runs >= enoughRuns && profile === undefined ? simulation.expectedEvents : [];
-  const missing = (campaign.mustCover ?? usual).filter((event) => !counts.has(event));
+  const expected = runs >= enoughRuns && profile === undefined ? simulation.expectedEvents : [];
+  const missing = expected.filter((event) => !counts.has(event));
   return { runs, counts, failed, missing, seconds: (performance.now() - beginMs) / 1000 };
 }
 

@@ -34,7 +34,7 @@ export function randomRuns<Script, Profile extends string>(
     const missing = () => mustCover.filter((what) => !seen.has(what));
     let runs = 0;
     for (; runs < runsOf(seeds) || (runs < seeds && missing().length > 0); runs++) {
-      const report = await runCampaign(simulation, { from: from + runs, seeds: 1, profile, mustCover: [] });
+      const report = await runCampaign(simulation, { from: from + runs, seeds: 1, profile });
       assert.deepEqual(report.failed, []);
       for (const tally of [seen, counts])
         for (const [event, count] of report.counts) tally.set(event, (tally.get(event) ?? 0) + count);

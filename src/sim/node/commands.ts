@@ -93,6 +93,10 @@ export class Commands {
     }
   }
 
+  removeVoter(nodeId: string) {
+    return this.call(`cluster remove ${nodeId}`, ({ cluster }, options) => cluster.removeVoter({ nodeId }, options));
+  }
+
   /** `tailrace cluster recover`, which changes nothing. */
   async preview(lostNodeIds: string[]): Promise<RecoverStreamsResponse | undefined> {
     const line = ["cluster recover", ...lostNodeIds].join(" ");
@@ -212,12 +216,12 @@ export class Commands {
   async #repeatIfKilled(
     machine: Machine,
     line: string,
-    { prepare, run }: { prepare?(hasLostPower: boolean): Promise<void>; run(host: NodeHost): Promise<void> },
+    { prepare, run }: { prepare(hasLostPower: boolean): Promise<void>; run(host: NodeHost): Promise<void> },
   ): Promise<void> {
     const { world } = this.#scene;
     let hasLostPower = false;
     for (let tries = 1; ; tries++, await world.sleep(500)) {
-      await prepare?.(hasLostPower);
+      await prepare(hasLostPower);
       const killAfterMs = this.#random.chance(0.4) ? this.#random.skewed(5, 200) : undefined;
       const outcome = await machine.command(run, killAfterMs).catch((error: unknown) => {
         const isPassing = error instanceof DiskError || error instanceof NoSpaceError || isBackupFailure(error);

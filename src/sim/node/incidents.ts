@@ -179,10 +179,9 @@ async function drain(incident: Incident, nodeId: string): Promise<boolean> {
   const { cluster, operator, world } = incident;
   const { voters } = (await operator.cure()).cluster;
   if (voters.length < 2 || !voters.includes(nodeId)) return false;
-  const { commands } = operator;
   cluster.voters = voters.length - 1;
   incident.provoke();
-  await commands.call(`cluster remove ${nodeId}`, (client, options) => client.cluster.removeVoter({ nodeId }, options));
+  await operator.commands.removeVoter(nodeId);
   for (const endMs = world.nowMs + 120_000; ; await world.sleep(1_000)) {
     const server = (await operator.cure()).servers.find(({ id }) => id === nodeId);
     if (server?.isVoter && !server.isRemoved) return false;

@@ -224,10 +224,7 @@ export class Operator {
       return true;
     }
     const [, surplus] = advice(/still voters: .*\. Run "tailrace cluster remove (\w+)"/) ?? [];
-    if (surplus)
-      await commands.call(`cluster remove ${surplus}`, ({ cluster }, to) =>
-        cluster.removeVoter({ nodeId: surplus }, to),
-      );
+    if (surplus) await commands.removeVoter(surplus);
     if (commands.isArchiveIdLost && advice(/the archive of another cluster/)) {
       await cluster.archive
         .clientOf(world.app)
@@ -314,11 +311,7 @@ export class Operator {
   /** "Its host is gone". */
   async #remove(machine: Machine): Promise<void> {
     const { nodeId } = machine;
-    const remove = () =>
-      this.commands.call(`cluster remove ${nodeId}`, ({ cluster }, options) =>
-        cluster.removeVoter({ nodeId }, options),
-      );
-    if (this.#voters.includes(nodeId) && !(await remove())) return;
+    if (this.#voters.includes(nodeId) && !(await this.commands.removeVoter(nodeId))) return;
     this.gone.delete(machine);
     this.#scene.cluster.members.delete(machine);
   }

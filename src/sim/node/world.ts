@@ -113,10 +113,6 @@ export class Process implements EventLoop {
     this.name = name;
   }
 
-  get isPaused(): boolean {
-    return this.#backlog !== undefined;
-  }
-
   // These are spread into other objects, and passed as functions.
   readonly nowMicros = (): number => startMicros + Math.floor(this.#world.nowMs + this.skewMs()) * 1000;
   readonly monotonicMs = (): number => this.#world.nowMs;

@@ -1,6 +1,5 @@
 /** A reader that keeps its progress in a cursor, and often starts again. */
-import { toRequestError } from "../../../client/common/errors.ts";
-import { text } from "../../../client/index.ts";
+import { text, toRequestError } from "../../../client/index.ts";
 import type { Workload } from "../app.ts";
 
 export default {

@@ -31,7 +31,6 @@ export default {
       const isStartLost = [...edits.entries.values()].some(({ mayBeLostFrom }) => mayBeLostFrom < start);
       if (isStartLost && !(await app.attempt(() => fold(app.client)))) return;
       await app.eventually("a stream can't be folded", async () => {
-        edits.trim.acknowledged = 0;
         edits.check({ start: 0, values: (await fold(app.client)).state, branches });
         return undefined;
       });

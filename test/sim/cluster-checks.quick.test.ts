@@ -3,12 +3,12 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { mayWipe } from "../../src/sim/cluster/old-disks.ts";
 import { runCluster, type Stage } from "../../src/sim/cluster/run.ts";
-import { isLong } from "../support/long.ts";
+import { variantsOf } from "../support/long.ts";
 import { Director } from "./steered-runs/director.ts";
 import { acknowledgedAndStarting } from "./steered-runs/executions.ts";
 import { runNamed } from "./steered-runs/runs.ts";
 
-const seeds = isLong ? [1, 2, 3, 4, 5] : [1];
+const seeds = variantsOf([1, 2, 3, 4, 5]);
 
 async function failuresOf(run: string, direct: (stage: Stage) => Promise<void>): Promise<(string | undefined)[]> {
   const reports = await Promise.all(seeds.map((seed) => runCluster(seed, { plan: runNamed(run).plan(seed), direct })));

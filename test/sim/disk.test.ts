@@ -4,7 +4,7 @@ import { describe, test } from "node:test";
 import { runLog } from "../../src/sim/log-run.ts";
 import { numbersTo } from "../../src/sim/number-ranges.ts";
 import type { ProcessScript } from "../../src/sim/run-script.ts";
-import { isLong, runsOf } from "../support/long.ts";
+import { runsOf, variantsOf } from "../support/long.ts";
 
 describe("a run of the log on the simulated disk", () => {
   test("the same seed gives the same run, call by call and byte by byte", { timeout: 120_000 }, async () => {
@@ -37,7 +37,7 @@ describe("a process dies at each of its disk calls", () => {
   for (const { name, script } of deaths) {
     test(name, { timeout: 120_000 }, async () => {
       // Each seed gives a different workload. The calls include those of the first start.
-      for (const seed of isLong ? [11, 12] : [11]) {
+      for (const seed of variantsOf([11, 12])) {
         for (let atCall = 1; atCall <= 120; atCall++) {
           const { failure } = await runLog(seed, { script: script(atCall), faultKind: "none" });
           assert.equal(failure, undefined, `seed ${seed}, call ${atCall}: ${failure?.message}`);

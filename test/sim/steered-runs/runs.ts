@@ -96,7 +96,7 @@ function faultsOf(random: SimRandom, busyMs: number, everyMs: number, kinds: rea
   }));
 }
 
-const runs = {
+export const allRuns: Readonly<Record<string, SteeredRun>> = {
   elections: {
     why: "leaders die and links fail constantly, so terms rise fast and logs diverge",
     plan: (seed) =>
@@ -199,13 +199,11 @@ const runs = {
     plan: (seed) => quiet(seed, { clients: 0 }),
     direct: lackingTerm,
   },
-} as const satisfies Record<string, SteeredRun>;
-
-export const allRuns: Readonly<Record<string, SteeredRun>> = runs;
+};
 
 /** @throws {RangeError} if there is no run with this name. */
 export function runNamed(name: string): SteeredRun {
   const run = allRuns[name];
-  if (!run) throw new RangeError(`There is no steered run "${name}". Choose from: ${Object.keys(runs).join(", ")}.`);
+  if (!run) throw new RangeError(`There is no steered run "${name}". Choose from: ${Object.keys(allRuns).join(", ")}.`);
   return run;
 }

@@ -8,7 +8,7 @@ import { Hold } from "../../src/backup/hold.ts";
 import { LogSource } from "../../src/backup/log-source.ts";
 import { present } from "../../src/base/assert.ts";
 import { text } from "../../src/client/index.ts";
-import { findingsOf } from "../../src/cluster/diagnosis/findings.ts";
+import { type Finding, findingsOf } from "../../src/cluster/diagnosis/findings.ts";
 import { assemble } from "../../src/cluster/diagnosis/overview.ts";
 import { planOf, requestFor } from "../../src/cluster/diagnosis/recovery.ts";
 import type { LossPlan } from "../../src/model/loss-plan.ts";
@@ -18,11 +18,13 @@ import { changingFolder } from "../../src/offline/check/open-folder.ts";
 import { repairOn } from "../../src/offline/repair.ts";
 import { planLines } from "../../src/offline/repair-lines.ts";
 import type { RepairPlan } from "../../src/offline/repair-plan.ts";
+import { noTally } from "../../src/sim/node/backup-check.ts";
 import { appAddress, archive, type Shape } from "../../src/sim/node/cluster.ts";
 import { filesOf } from "../../src/sim/node/damage.ts";
 import { copiesOn, repairPlanOf } from "../../src/sim/node/folders.ts";
 import { incidents, swapDisks } from "../../src/sim/node/incidents.ts";
 import { dataFolder, type Machine } from "../../src/sim/node/machine.ts";
+import type { Operator } from "../../src/sim/node/operator.ts";
 import { openStage, type Stage } from "../../src/sim/node/run.ts";
 import { simulate } from "../../src/sim/node/simulation.ts";
 import { World } from "../../src/sim/node/world.ts";
@@ -59,9 +61,19 @@ async function corrupt({ operator, scene }: Stage, machine: Machine, name: strin
   scene.ledger.hasDamage = true;
 }
 
+async function findingsNow({ commands }: Operator): Promise<readonly Finding[]> {
+  return findingsOf(present(await commands.status(), "a node answers"), Date.now());
+}
+
+/** The machine that leads the stream "s". */
+async function leaderOf({ app, scene }: Stage): Promise<Machine> {
+  const { stream } = await app.client.services.streams.getStream({ name: "s" });
+  return scene.cluster.machineOf(stream?.replicas?.leader ?? "");
+}
+
 async function backUp({ app, scene }: Stage, source = new LogSource(app.client.services, () => {})) {
   const store = scene.cluster.archive.clientOf(scene.world.app);
-  const context = { source, store, notify() {}, tally: { bytes: 0, add() {} }, replaced: new Set<string>() };
+  const context = { source, store, notify() {}, tally: noTally, replaced: new Set<string>() };
   const { manifest } = await createBackup(context, undefined, (_, name) => new Hold(store, name, scene.quiet));
   scene.ledger.backups.set(manifest.name, 0);
   return manifest;
@@ -175,7 +187,7 @@ directed(
     await app.client.services.cluster.transferLeadership({ what: { case: "stream", value: "s" }, to });
     await operator.cure();
     await world.sleep(31_000);
-    assert.deepEqual(findingsOf(present(await operator.commands.status(), "a node answers"), 0), []);
+    assert.deepEqual(await findingsNow(operator), []);
   },
 );
 
@@ -184,7 +196,6 @@ directed(
   { options: { archive } },
   async ({ app, operator, scene }) => {
     const { cluster, world } = scene;
-    const findings = async () => findingsOf(present(await operator.commands.status(), "a node answers"), 0);
     app.feed("s", { count: 10, localRetentionAgeMs: 1_000, ...large });
     await Promise.all(scene.loops);
     await world.sleep(20_000);
@@ -193,19 +204,18 @@ directed(
       cluster.through(cluster.machineOf("a").url, ({ services }) => services.log.read({ stream: "s" })),
     );
     cluster.archive.steer = () => undefined;
-    assert.match(JSON.stringify(await findings()), /reads from the archive fail/);
+    assert.match(JSON.stringify(await findingsNow(operator)), /reads from the archive fail/);
     await createClient(ArchiveService, cluster.transportTo(cluster.machineOf("a").url)).getArchiveStatus({});
-    assert.doesNotMatch(JSON.stringify(await findings()), /reads from the archive fail/);
+    assert.doesNotMatch(JSON.stringify(await findingsNow(operator)), /reads from the archive fail/);
   },
 );
 
 directed("the status is never clean while a stream's only copy is lost", { voters: 3 }, async (stage) => {
   const { app, operator, scene } = stage;
-  const { cluster, world } = scene;
+  const { world } = scene;
   app.feed("s", { count: 1, replicationFactor: 1 });
   await world.sleep(6_000);
-  const { stream } = await app.client.services.streams.getStream({ name: "s" });
-  const machine = cluster.machineOf(stream?.replicas?.leader ?? "");
+  const machine = await leaderOf(stage);
   await machine.switchOff();
   operator.wipe(machine);
   // The node then serves for a while before it has created the empty log.
@@ -266,7 +276,7 @@ directed(
     operator.wipe(machine);
     machine.switchOn();
     await world.sleep(5_000);
-    const findings = findingsOf(present(await operator.commands.status(), "a node answers"), Date.now());
+    const findings = await findingsNow(operator);
     assert.match(findings.map(({ what }) => what).join(), /has no leader and can't be appended to: s\b/);
   },
 );
@@ -283,14 +293,12 @@ directed(
     // The stream's first voter is now on a disk that no longer exists.
     await operator.continueAlone();
     while (scene.cluster.voters < 3) await operator.cure();
-    const { streams, cluster } = app.client.services;
-    const nodeId = (await streams.getStream({ name: "s" })).stream?.replicas?.leader ?? "";
-    const machine = scene.cluster.machineOf(nodeId);
+    const machine = await leaderOf(stage);
     // A log whose first batch is corrupt can't be loaded.
     await corrupt(stage, machine, "s", 0);
     machine.switchOn();
     await scene.world.sleep(5_000);
-    await cluster.removeVoter({ nodeId });
+    await app.client.services.cluster.removeVoter({ nodeId: machine.nodeId });
     await operator.cure();
   },
 );
@@ -341,8 +349,7 @@ directed(
     await Promise.all(scene.loops);
     await operator.continueAlone();
     while (cluster.voters < 2) await operator.cure();
-    const leaderOf = async () => (await app.client.services.streams.getStream({ name: "s" })).stream?.replicas?.leader;
-    const former = cluster.machineOf((await leaderOf()) ?? "");
+    const former = await leaderOf(stage);
     const holder = cluster.machineOf(former.nodeId === "a" ? "b" : "a");
     await app.client.services.cluster.removeVoter({ nodeId: former.nodeId });
     // The stream moves, and the former voter keeps its copy for a little longer.
@@ -498,7 +505,7 @@ directed(
     await operator.commands.repair(holder);
     for (const machine of voters) machine.switchOn();
     await world.sleep(20_000);
-    const findings = findingsOf(present(await operator.commands.status(), "a node answers"), Date.now());
+    const findings = await findingsNow(operator);
     assert.match(JSON.stringify(findings), /Start d, which may have the lost records/);
     observer.switchOn();
     await world.sleep(20_000);
@@ -523,7 +530,7 @@ directed(
     await Promise.all(["a", "b"].map((id) => cluster.machineOf(id).switchOff()));
     await world.sleep(10_000);
     const named = /the folder of d may have more records/;
-    const said = async () => JSON.stringify(findingsOf(present(await operator.commands.status(), "a node answers"), 0));
+    const said = async () => JSON.stringify(await findingsNow(operator));
     assert.match(await said(), named);
     await Promise.all([survivor.switchOff(), observer.switchOff()]);
     survivor.switchOn();
@@ -632,13 +639,13 @@ directed(
     voters: 3,
     options: { retentionIntervalMs: 20 },
   },
-  async ({ app, scene }) => {
+  async (stage) => {
+    const { app, scene } = stage;
     const { cluster, world } = scene;
-    const { streams } = app.client.services;
     app.feed("s", { count: 1, retentionAgeMs: 10_000 });
     await Promise.all(scene.loops);
     await world.sleep(9_000);
-    const leader = cluster.machineOf((await streams.getStream({ name: "s" })).stream?.replicas?.leader ?? "");
+    const leader = await leaderOf(stage);
     const lift = { name: "s", settings: { retentionAgeS: 0n } };
     for (const machine of cluster.members) machine.disk.slowness = 100;
     const lifted = cluster.through(leader.url, ({ services }) => services.streams.updateStream(lift)).catch(() => {});
@@ -681,8 +688,7 @@ directed(
     const { cluster, world } = scene;
     app.feed("s", { count: 3 });
     await Promise.all(scene.loops);
-    const { stream } = await app.client.services.streams.getStream({ name: "s" });
-    const leader = cluster.machineOf(stream?.replicas?.leader ?? "");
+    const leader = await leaderOf(stage);
     const heal = cluster.network.add({ affects: (from, to) => from === leader.address && to !== appAddress });
     const append = { stream: "s", records: [{ value: Uint8Array.of(1) }] };
     await assert.rejects(
@@ -718,7 +724,7 @@ directed(
     wiped.switchOn();
     corrupted.switchOn();
     await scene.world.sleep(20_000);
-    const findings = findingsOf(present(await operator.commands.status(), "a node answers"), Date.now());
+    const findings = await findingsNow(operator);
     assert.match(JSON.stringify(findings), /no vote meanwhile: b, c.*--alone.*still intact: a\)/);
   },
 );
@@ -783,12 +789,11 @@ directed("the status names a stream whose only replica is on a dead node", { vot
   const { app, operator, scene } = stage;
   app.feed("s", { count: 1, replicationFactor: 1 });
   await scene.world.sleep(6_000);
-  const { stream } = await app.client.services.streams.getStream({ name: "s" });
-  const machine = scene.cluster.machineOf(stream?.replicas?.leader ?? "");
+  const machine = await leaderOf(stage);
   const restart = machine.beginOutage();
   machine.cutPower();
   await scene.world.sleep(15_000);
-  const findings = findingsOf(present(await operator.commands.status(), "a node answers"), Date.now());
+  const findings = await findingsNow(operator);
   const advice = `can't be appended to: s\\b.*"tailrace cluster recover ${machine.nodeId}"`;
   assert.match(findings.map(({ what, todo }) => `${what}. ${todo}`).join(), new RegExp(advice));
   restart();
@@ -874,8 +879,7 @@ directed("a second repair of an only copy announces its loss, too", { voters: 3 
   const { app, operator, scene } = stage;
   app.feed("s", { count: 10, replicationFactor: 1, ...large });
   await Promise.all(scene.loops);
-  const { stream } = await app.client.services.streams.getStream({ name: "s" });
-  const machine = scene.cluster.machineOf(stream?.replicas?.leader ?? "");
+  const machine = await leaderOf(stage);
   for (let repairs = 0; repairs < 2; repairs++) {
     await corrupt(stage, machine, "s", 0.6);
     await operator.commands.repair(machine);

@@ -10,6 +10,8 @@ import { startFlood } from "../test/overload/support/flooder.ts";
 import { floods, greedyUser, prepareFloods } from "../test/overload/support/floods.ts";
 import { askInNewChat, startGuideCluster } from "../test/support/guide-cluster.ts";
 import { until } from "../test/support/until.ts";
+import { chosen } from "./chosen.ts";
+import { percentiles } from "./cluster/load.ts";
 import { threeNodes } from "./cluster/setups.ts";
 import { machineFacts } from "./peers/machine.ts";
 
@@ -28,7 +30,7 @@ const readPauseMs = 50;
 
 export async function benchFairness(parent: string, options: Options): Promise<void> {
   for (const [fact, value] of Object.entries(await machineFacts(parent, 1))) console.log(`${fact}: ${value}`);
-  for (const limits of options.servers ?? ["guide", "unlimited"]) {
+  for (const limits of chosen("servers", { guide: "guide", unlimited: "unlimited" }, options.servers)) {
     console.log(`\nLimits of users: ${limits}. Delays in ms, as median / highest.`);
     const folder = fs.mkdtempSync(path.join(parent, "tailrace-bench-"));
     await measureAll(folder, limits === "guide", options).finally(() => fs.rmSync(folder, { recursive: true }));
@@ -63,7 +65,7 @@ async function measure(backend: Tailrace, page: Tailrace, seconds: number) {
     askInNewChat({ backend, page, user, tokens: Math.ceil(60 * seconds) }),
     readDelays(page, performance.now() + 1_000 * seconds),
   ]);
-  const median = (values: number[]) => values.toSorted((a, b) => a - b)[values.length >> 1] ?? Number.NaN;
+  const median = (values: number[]) => percentiles(values).p50Ms;
   const shown = (values: number[]) => `${median(values).toFixed(0)} / ${Math.max(...values).toFixed(0)}`.padEnd(11);
   return { tokenMs: median(tokens), readMs: median(reads), text: `token ${shown(tokens)} read ${shown(reads)}` };
 }

@@ -5,6 +5,7 @@
 import "../test/support/aws-environment.ts";
 import os from "node:os";
 import { parseArgs } from "node:util";
+import { fourthReleasedCommit } from "../test/support/released.ts";
 import { benchArchive } from "./archive.ts";
 import { benchClient } from "./client.ts";
 import { benchCluster } from "./cluster.ts";
@@ -79,7 +80,7 @@ const securedOptions = {
 };
 const chatsOptions = () => ({
   ...lifecycleOptions,
-  commit: values.commit ?? "5ff75aba",
+  commit: values.commit ?? fourthReleasedCommit,
   install: values.install,
   warmUpS: values["warm-up"] === "0" ? 0 : positive("warm-up", values["warm-up"]),
   nodes: values.nodes.split(",").map((nodes) => positive("nodes", nodes)),

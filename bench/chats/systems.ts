@@ -8,7 +8,7 @@ import * as path from "node:path";
 import { concurrently } from "../../src/base/concurrently.ts";
 import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { type GuideCluster, startGuideCluster } from "../../test/support/guide-cluster.ts";
-import { repository, unpackReleased } from "../../test/support/released.ts";
+import { fourthReleasedCommit, repository, unpackReleased } from "../../test/support/released.ts";
 import { dependenciesAt } from "../../test/tools/downloads.ts";
 import { host, oneNode, programIn, threeNodes } from "../cluster/setups.ts";
 import { PeerProcess } from "../peers/peer-process.ts";
@@ -45,7 +45,7 @@ export async function startNodes(folder: string, options: NodesOptions): Promise
     args: idle > 0 ? ["--streams-max", "200000"] : [],
     program: programIn(sources),
     // Version 0.3.0 has no limits for users.
-    limitsUsers: commit !== "5ff75aba",
+    limitsUsers: !commit?.startsWith(fourthReleasedCommit),
   });
   const { cluster, backend, backendToken } = guide;
   const names = Array.from({ length: idle }, (_, at) => `users/idle${Math.floor(at / idleStreamsPerUser)}/chats/${at}`);

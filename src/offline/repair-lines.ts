@@ -9,11 +9,19 @@ import { consumersName } from "../model/stream-name.ts";
 import { archiveFeature, snapshotsFeature } from "../wire/features.ts";
 import { describeLoss } from "./check/finding.ts";
 import { metaGroup } from "./check/streams-seen.ts";
-import { assumesNoPeers, emptyPolicy, isChanged, isCorruptLog, type LogPlan, type RepairPlan } from "./repair-plan.ts";
+import {
+  assumesNoPeers,
+  emptyPolicy,
+  isChanged,
+  isCorruptLog,
+  type LogPlan,
+  type RepairPlan,
+  startingEmpty,
+} from "./repair-plan.ts";
 import { describeStream } from "./report.ts";
 
 export function planLines(plan: RepairPlan): string[] {
-  const { checked, correctsId, kind, takesOver, logs, catalogue, emptied, bare } = plan;
+  const { checked, correctsId, kind, takesOver, logs, catalogue } = plan;
   const isAlone = kind === "new cluster";
   const lines = renameLines(plan);
   if (isAlone) {
@@ -73,8 +81,7 @@ export function planLines(plan: RepairPlan): string[] {
     lines.push(`${describeStream(checked, group)}: ${offsets} ${outcome}`);
   }
   for (const log of logs.filter(isChanged)) lines.push(logLine(plan, log));
-  const refilledIds = new Set(logs.flatMap(({ log, outcome }) => (outcome === "refilled" ? log.known.group : [])));
-  for (const group of [...emptied, ...bare].filter((id) => !refilledIds.has(id)))
+  for (const group of startingEmpty(plan))
     lines.push(`${describeStream(checked, group)}: will be empty when the node starts`);
   for (const { id, fork } of catalogue?.streams ?? [])
     if (fork?.isDraft) lines.push(`${describeStream(checked, id)}: an incomplete fork, which the node deletes`);

@@ -296,6 +296,12 @@ export function losesNothing({ kind, takesOver, logs, catalogue, emptied, bare }
   );
 }
 
+/** The streams that are empty when the node starts, and that no other replica refills. */
+export function startingEmpty({ logs, emptied, bare }: RepairPlan): number[] {
+  const refilled = new Set(logs.flatMap(({ log, outcome }) => (outcome === "refilled" ? log.known.group : [])));
+  return [...new Set([...emptied, ...bare])].filter((id) => !refilled.has(id));
+}
+
 /** Whether a log's loss begins above the position up to which the journal knows its segments to be synced. */
 export function losesUnflushed({ log, lost }: LogPlan): boolean {
   return lost !== undefined && lost.firstIndex >= log.known.flushed.end.index;

@@ -16,7 +16,7 @@ import { copyLines, copyRecordOf, keepDiskId } from "../../offline/copied-folder
 import { type Print, planFor, type RepairOptions, repairOn } from "../../offline/repair.ts";
 import { planLines } from "../../offline/repair-lines.ts";
 import { lossPlanOf } from "../../offline/repair-losses.ts";
-import { isNeeded, losesNothing } from "../../offline/repair-plan.ts";
+import { isNeeded, losesNothing, startingEmpty } from "../../offline/repair-plan.ts";
 import { corruptionsIn, findingLines, isCorrupt, jsonOfCheck } from "../../offline/report.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { lossLines, type PlanOptions, printPreview, readPlan, savePlan } from "../common/plan-file.ts";
@@ -113,7 +113,7 @@ async function showPlan(folder: string, options: RepairFlags, report: Report): P
       }
       const isIntact = (options.alone || options.newDiskId) && !isCorrupt(checked);
       const flags = [...(isIntact ? [] : ["with --accept-loss"]), ...(options.dryRun ? ["without --dry-run"] : [])];
-      const emptied = new Set([...plan.emptied, ...plan.bare]).size;
+      const emptied = startingEmpty(plan).length;
       report.hasPlan = file !== undefined;
       const next =
         file === undefined

@@ -145,7 +145,10 @@ export class Scene {
     const list = await this.call(`List${view.replace(/./, (first) => first.toUpperCase())}`, {});
     assert.equal(list.nextPageToken, undefined);
     const items: object[] = list[view] ?? [];
-    const texts = items.map((item) => JSON.stringify({ ...item, lag: undefined }));
+    // An older leader omits the default of `events`.
+    const texts = items.map(({ events, ...item }: { events?: string }) =>
+      JSON.stringify({ ...item, lag: undefined, events: events ?? "PUSH_EVENTS_RECORDS" }),
+    );
     return texts.filter((text) => text.includes(this.id)).join();
   }
 

@@ -61,7 +61,7 @@ export const nodeSimulation: Simulation<NodeScript> = {
     ...Object.keys(faults).map((kind) => `fault: ${kind}`),
     ...Object.keys(incidents).map((kind) => `incident: ${kind}`),
     ...["a stream was recovered", "a folder was repaired", "a folder continued alone", "a backup was restored"],
-    ...["a stream was read from the archive", "a former sole voter started on a snapshot"],
+    ...["a stream was archived", "a former sole voter started on a snapshot"],
     ...["an excluded disk returned", "a snapshot returned after a recovery"],
   ],
 };

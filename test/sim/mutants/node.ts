@@ -51,12 +51,6 @@ export const node: Mutants = {
       runs: { ...runs, says: /lost without notice/ },
     },
     {
-      broken: "a new leader applies a retention that was lifted",
-      rule: "retention-by-latest-settings",
-      instead: "",
-      fails: "test/sim/node-directed.test.ts > a new leader doesn't apply a retention",
-    },
-    {
       broken: "a former sole voter that starts on an old disk serves its streams",
       rule: "sole-voter-asks-peers",
       instead: "return undefined;",

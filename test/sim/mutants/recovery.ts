@@ -188,5 +188,11 @@ export const recovery: Mutants = {
       instead: 'const relisted = "they are not listed";',
       fails: "test/sim/archive-directed.quick.test.ts > a list that ends before the base gets",
     },
+    {
+      broken: "a new leader applies a retention that was lifted",
+      rule: "retention-by-latest-settings",
+      instead: "",
+      fails: "test/sim/node-directed.test.ts > a new leader doesn't apply a retention",
+    },
   ],
 };

@@ -17,7 +17,7 @@ export default {
     });
     return async () => {
       const bytes = (await client.stream(whole.name).describe())?.archive?.bytes ?? 0;
-      if (bytes > 0) app.world.count("a stream was read from the archive");
+      if (bytes > 0) app.world.count("a stream was archived");
     };
   },
 } satisfies Workload;

@@ -22,6 +22,8 @@ const faultAfterMs = 7_000;
 const askingMs = 5_000;
 
 export async function benchChatFaults(folder: string, loads: readonly string[] | undefined): Promise<void> {
+  const unknown = loads?.find((load) => !/^(freeze|cut)(-http2|-six|-nginx)*$/.test(load));
+  if (unknown !== undefined) throw new Error(`--loads has no "${unknown}". Choose from: ${defaultLoads.join(", ")}`);
   for (const load of loads ?? defaultLoads) console.log(`${load}: ${await measure(folder, new Set(load.split("-")))}`);
 }
 

@@ -29,6 +29,9 @@ const rampMs = 1_000;
 const readPauseMs = 50;
 
 export async function benchFairness(parent: string, options: Options): Promise<void> {
+  const names = Object.keys(floods);
+  const unknown = options.loads?.find((word) => !names.some((name) => name.includes(word)));
+  if (unknown !== undefined) throw new Error(`--loads has no "${unknown}". Choose words from: ${names.join("; ")}`);
   for (const [fact, value] of Object.entries(await machineFacts(parent, 1))) console.log(`${fact}: ${value}`);
   for (const limits of chosen("servers", { guide: "guide", unlimited: "unlimited" }, options.servers)) {
     console.log(`\nLimits of users: ${limits}. Delays in ms, as median / highest.`);

@@ -41,20 +41,20 @@ export function isLowerBetter(unit: Measurement["unit"]): boolean {
 
 export function figureParts(reports: Reports): Parts {
   const parts = Object.entries(reports).map(([group, report]) => {
-    const measurements = report.measurements.filter((each) => !countsSteps(each));
+    const measurements = report.measurements.filter((each) => !isDetail(each));
     return [`figures of ${group}`, groupOf({ ...report, measurements })];
   });
   return Object.fromEntries(parts);
 }
 
-/** The counts of messages, timers and the like. They concern developers, so they aren't in the manual. */
-export function stepsOf(reports: Reports, group: string): string {
+/** Secondary loads, and the counts of messages, timers and the like. They concern developers, so the manual omits them. */
+export function detailsOf(reports: Reports, group: string): string {
   const report = present(reports[group], `the benchmark has measured ${group}`);
-  return groupOf({ ...report, measurements: report.measurements.filter(countsSteps) });
+  return groupOf({ ...report, measurements: report.measurements.filter(isDetail) });
 }
 
-function countsSteps({ work }: Measurement): boolean {
-  return work.includes(", steps of ");
+function isDetail({ work }: Measurement): boolean {
+  return /, steps of |, 40 answers|short lives|records delivered|the busiest one's|^voters .* at another voter/.test(work);
 }
 
 /** A row for each load, and a column for each system. A load that ran by two protocols has a column for each. */

@@ -8,7 +8,7 @@ import * as path from "node:path";
 import { fileURLToPath } from "node:url";
 import { chartOf } from "./chart.ts";
 import { commandParts } from "./commands.ts";
-import { figureParts, headlineParts, runsOf, stepsOf } from "./figures.ts";
+import { figureParts, headlineParts, runsOf, detailsOf } from "./figures.ts";
 import { withParts } from "./markdown.ts";
 import { metricParts } from "./metrics.ts";
 import { rpcParts } from "./rpc.ts";
@@ -28,8 +28,8 @@ for (const [page, parts] of Object.entries({
   "docs/reference/performance.md": figureParts(reports),
   "bench/README.md": {
     runs: runsOf(reports),
-    steps: stepsOf(reports, "answers"),
-    "steps of chats": stepsOf(reports, "chats"),
+    "details of answers": detailsOf(reports, "answers"),
+    "details of chats": detailsOf(reports, "chats"),
   },
   "README.md": headlineParts(reports),
 })) {

@@ -11,7 +11,7 @@ import { connect, text } from "../../src/client/index.ts";
 import { runCli } from "../support/cli.ts";
 import { startCluster } from "../support/cluster.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
-import { isLong } from "../support/long.ts";
+import { isLong, longTest } from "../support/long.ts";
 import { cliCommand } from "../support/node-process.ts";
 import { fourthReleasedCommit, needsRelease, releasedCommit, thirdReleasedCommit } from "../support/released.ts";
 import { releasedProgram } from "../support/released-program.ts";
@@ -62,60 +62,54 @@ for (const commit of isLong ? [thirdReleasedCommit, fourthReleasedCommit] : [fou
   });
 }
 
-if (isLong) {
-  test("a cluster is upgraded, downgraded and upgraded again, and no append fails", options, async () => {
-    const released = releasedProgram(releasedCommit);
-    await using cluster = await startCluster({ nodes, program: released });
-    const writers = cluster.urls.map((url, at) => writerAt(url, `from/n${at}`));
-    const progress = () => Promise.all(writers.map((writer) => writer.appendMore()));
-    const roll = async (program: readonly string[], afterEach = async (_at: number) => {}) => {
-      for (const at of [0, 1, 2]) {
-        await restart(cluster.node(at), program);
-        await progress();
-        await createThroughEach(cluster.urls);
-        await afterEach(at);
-      }
-    };
-    await progress();
-    await roll(cliCommand, async (at) => {
-      // Node 2 still runs the released version and doesn't report whether a downgrade is possible, but the others do.
-      if (at < 2)
-        await untilPrints(
-          cluster.node(2),
-          ["cluster", "status"],
-          /run versions 0\.1\.0 and [\s\S]*0\.1\.0: possible\n$/,
-        );
-    });
-    await untilPrints(cluster.node(0), ["cursors", "set", "from/n0", "billing", "7"], /^set billing/);
-    await untilPrints(cluster.node(0), ["groups", "set", "from/n1", "packers", "--lease", "1m"], /packers/);
-    await untilPrints(
-      cluster.node(0),
-      ["cluster", "status"],
-      /nothing is wrong\n[\s\S]*downgrade to 0\.1\.0: possible\n$/,
-    );
-    await roll(released);
-    await untilPrints(cluster.node(0), ["cluster", "members"], /(?:0\.1\.0 .*\n.*){3}/);
-    await roll(cliCommand);
-    await untilPrints(cluster.node(0), ["cluster", "status"], /nothing is wrong\n[\s\S]*downgrade to/);
-    await assertAllStored(writers, cluster.urls);
-    await untilPrints(cluster.node(1), ["cursors", "show", "from/n0", "billing", "--json"], /"offset":7,/);
-    await untilPrints(cluster.node(1), ["groups", "ls"], /packers/);
-  });
-
-  test("a downgrade is not possible after cluster recover", options, async () => {
-    const released = releasedProgram(releasedCommit);
-    await using cluster = await startCluster({ nodes: ["n0", "n1", { id: "n2", program: released }] });
-    await restart(cluster.node(2), cliCommand);
-    for (const name of ["a", "b", "c"]) {
-      await untilPrints(cluster.node(0), ["streams", "create", name, "--replication-factor", "1"], /created/);
+longTest("a cluster is upgraded, downgraded and upgraded again, and no append fails", options, async () => {
+  const released = releasedProgram(releasedCommit);
+  await using cluster = await startCluster({ nodes, program: released });
+  const writers = cluster.urls.map((url, at) => writerAt(url, `from/n${at}`));
+  const progress = () => Promise.all(writers.map((writer) => writer.appendMore()));
+  const roll = async (program: readonly string[], afterEach = async (_at: number) => {}) => {
+    for (const at of [0, 1, 2]) {
+      await restart(cluster.node(at), program);
+      await progress();
+      await createThroughEach(cluster.urls);
+      await afterEach(at);
     }
-    await cluster.node(2).end("SIGKILL");
-    await untilPrints(cluster.node(0), ["cluster", "recover", "n2", "--accept-loss"], / recovered$/m);
-    const blocked = /downgrade to any release: not possible, because a stream was repaired/;
-    await untilPrints(cluster.node(1), ["cluster", "status"], blocked);
-    await assert.rejects(restart(cluster.node(2), cliCommand), /was declared lost/);
+  };
+  await progress();
+  await roll(cliCommand, async (at) => {
+    // Node 2 still runs the released version and doesn't report whether a downgrade is possible, but the others do.
+    if (at < 2)
+      await untilPrints(cluster.node(2), ["cluster", "status"], /run versions 0\.1\.0 and [\s\S]*0\.1\.0: possible\n$/);
   });
-}
+  await untilPrints(cluster.node(0), ["cursors", "set", "from/n0", "billing", "7"], /^set billing/);
+  await untilPrints(cluster.node(0), ["groups", "set", "from/n1", "packers", "--lease", "1m"], /packers/);
+  await untilPrints(
+    cluster.node(0),
+    ["cluster", "status"],
+    /nothing is wrong\n[\s\S]*downgrade to 0\.1\.0: possible\n$/,
+  );
+  await roll(released);
+  await untilPrints(cluster.node(0), ["cluster", "members"], /(?:0\.1\.0 .*\n.*){3}/);
+  await roll(cliCommand);
+  await untilPrints(cluster.node(0), ["cluster", "status"], /nothing is wrong\n[\s\S]*downgrade to/);
+  await assertAllStored(writers, cluster.urls);
+  await untilPrints(cluster.node(1), ["cursors", "show", "from/n0", "billing", "--json"], /"offset":7,/);
+  await untilPrints(cluster.node(1), ["groups", "ls"], /packers/);
+});
+
+longTest("a downgrade is not possible after cluster recover", options, async () => {
+  const released = releasedProgram(releasedCommit);
+  await using cluster = await startCluster({ nodes: ["n0", "n1", { id: "n2", program: released }] });
+  await restart(cluster.node(2), cliCommand);
+  for (const name of ["a", "b", "c"]) {
+    await untilPrints(cluster.node(0), ["streams", "create", name, "--replication-factor", "1"], /created/);
+  }
+  await cluster.node(2).end("SIGKILL");
+  await untilPrints(cluster.node(0), ["cluster", "recover", "n2", "--accept-loss"], / recovered$/m);
+  const blocked = /downgrade to any release: not possible, because a stream was repaired/;
+  await untilPrints(cluster.node(1), ["cluster", "status"], blocked);
+  await assert.rejects(restart(cluster.node(2), cliCommand), /was declared lost/);
+});
 
 let createdCount = 0;
 

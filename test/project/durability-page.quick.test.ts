@@ -42,7 +42,8 @@ describe(pageName, () => {
       for (const { file, name } of tests) {
         const source = fs.readFileSync(new URL(`../../${file}`, import.meta.url), "utf8");
         assert.ok(source.includes(name), `${file} has no test "${name}"`);
-        assert.ok(!source.includes(`longTest("${name}`), `only test:long runs "${name}"`);
+        const longNames = source.split(/longTest\(\s*["`]/).slice(1);
+        assert.ok(!longNames.some((rest) => rest.startsWith(name)), `only test:long runs "${name}"`);
       }
     });
   }

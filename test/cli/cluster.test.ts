@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as http2 from "node:http2";
-import type { AddressInfo } from "node:net";
 import * as path from "node:path";
 import { after, before, describe, test } from "node:test";
 import { TailraceError } from "../../src/model/errors.ts";
@@ -19,6 +18,7 @@ import { Features } from "../../src/routing/first-use.ts";
 import { startTestNode, type TestNode } from "../protocols/support/test-node.ts";
 import { catalogueOf } from "../support/catalogue-of.ts";
 import { runCli, startCli } from "../support/cli.ts";
+import { listen } from "../support/faulty-link.ts";
 import { noTokens } from "../support/no-tokens.ts";
 import { startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
@@ -404,7 +404,7 @@ test("status --watch doesn't wait long for a silent node, nor says to start one 
     timeoutMs = Number.parseInt(`${headers["connect-timeout-ms"] ?? headers["grpc-timeout"]}`, 10);
   });
   silent.on("sessionError", () => {});
-  await new Promise<void>((resolve) => silent.listen(0, "127.0.0.1", resolve));
+  const silentUrl = await listen(silent);
   t.after(() => Promise.all([two.a.close(), two.b.close(), silent.close()]));
   const b = two.views.a.servers.find(({ id }) => id === "b") ?? assert.fail();
   const firstUpdate = async (apiUrl: string) => {
@@ -414,8 +414,7 @@ test("status --watch doesn't wait long for a silent node, nor says to start one 
     run.kill("SIGINT");
     return (await run.ended).stdout.toString();
   };
-  const { port } = silent.address() as AddressInfo;
-  assert.match(await firstUpdate(`http://127.0.0.1:${port}`), /Node b is up, but does not answer at .*took too long/);
+  assert.match(await firstUpdate(silentUrl), /Node b is up, but does not answer at .*took too long/);
   assert.ok(timeoutMs <= 2_000, `${timeoutMs}`);
   assert.match(await firstUpdate("http://127.0.0.1:1"), /Node b is up, but .*Set its --advertise-api/);
 });

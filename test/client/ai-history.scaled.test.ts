@@ -21,6 +21,7 @@ import {
   streamOf,
   textChunks,
   textsOf,
+  turns,
   untilShown,
 } from "./support/chat-app.ts";
 import { manualSource } from "./support/manual-source.ts";
@@ -45,7 +46,6 @@ after(async () => {
   await Promise.all([node.end("SIGTERM"), postgres?.stop()]);
 });
 
-const turns = (...questions: string[]) => questions.flatMap((question) => [question, `re ${question}`]);
 const photo = (bytes: number) =>
   ({ type: "file", mediaType: "image/png", url: `data:image/png;base64,${"AAAA".repeat(bytes / 3)}` }) as const;
 const wholeHistory = { prepareSendMessagesRequest: undefined };

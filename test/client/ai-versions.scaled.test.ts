@@ -20,6 +20,7 @@ import {
   requestOf,
   streamOf,
   textsOf,
+  turns,
   untilShown,
 } from "./support/chat-app.ts";
 
@@ -63,7 +64,6 @@ function clientWith(sdk: string) {
   return clientIn(folder);
 }
 
-const turns = (...questions: string[]) => questions.flatMap((question) => [question, `re ${question}`]);
 const oldBackend = (app: ChatApp) => (_, init) =>
   old.handleChat(requestOf(init), { ...app.options, tailrace: old.tailrace });
 const oldTransport = (app: ChatApp, fetch = (_, init) => app.route(init)) =>

@@ -1,8 +1,6 @@
 /** A backend sends the tokens of its answers together. */
 import assert from "node:assert/strict";
-import { once } from "node:events";
 import * as http from "node:http";
-import type { AddressInfo } from "node:net";
 import * as path from "node:path";
 import { after, type TestContext, test } from "node:test";
 import { pino } from "pino";
@@ -13,6 +11,7 @@ import { connect, type Tailrace, text } from "../../src/client/index.ts";
 import { createResumableStreamContext } from "../../src/client/resumable-stream.ts";
 import { createNode } from "../../src/node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { listen } from "../support/faulty-link.ts";
 import { askInNewChat } from "../support/guide-cluster.ts";
 import { until } from "../support/until.ts";
 
@@ -96,9 +95,8 @@ async function proxyWith(t: TestContext, status: number) {
     });
     request.pipe(upstream.on("error", () => response.destroy()));
   });
-  await once(proxy.listen(0, "127.0.0.1"), "listening");
   t.after(() => proxy.close().closeAllConnections());
-  return { address: `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`, hits: () => hits };
+  return { address: await listen(proxy), hits: () => hits };
 }
 
 test("each value is stored once if a proxy rejects the request, or loses its response", { timeout }, async (t) => {

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { type TestContext, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { runCli } from "../support/cli.ts";
+import { runCli, untilPrints } from "../support/cli.ts";
 import { type Cluster, type NodeSpec, patientArgs, startCluster } from "../support/cluster.ts";
 import { eventually } from "../support/eventually.ts";
 import { longTest } from "../support/long.ts";
@@ -27,17 +27,6 @@ async function filled(t: TestContext, more: readonly NodeSpec[] = []): Promise<C
   return cluster;
 }
 
-/** Runs a command through node a until its output matches. */
-async function untilPrints(cluster: Cluster, args: readonly string[], expected: RegExp): Promise<void> {
-  let printed = "";
-  const matches = async () => {
-    const { stdout, stderr } = await runCli(cluster.node("a").url, args);
-    printed = `${stdout}${stderr}`;
-    return expected.test(printed);
-  };
-  await until(matches, () => printed);
-}
-
 test("after a restart no stream elects a leader until it is used, through any node", options, async (t) => {
   const cluster = await filled(t, [{ id: "o", region: "there", role: "observer" }]);
   await callRpc(cluster.node("a"), "StreamService/CloseStream", { name: "s0" });
@@ -46,7 +35,7 @@ test("after a restart no stream elects a leader until it is used, through any no
   await cluster.start(["a", "b", "o"]);
   // The others ask c for the ends of its logs while it is still opening them.
   await cluster.start(["c"]);
-  await untilPrints(cluster, ["cluster", "status"], /nothing is wrong/);
+  await untilPrints(cluster.node("a"), ["cluster", "status"], /nothing is wrong/);
   // A count of elections would include those of `_meta`, which a busy machine causes at any time.
   assert.deepEqual(await ledBy(cluster, voters), []);
   assert.equal(await metricAt(cluster.node("a"), "tailrace_groups_dormant"), names.length + 1);
@@ -147,11 +136,11 @@ longTest(
     await untilMetric(cluster.node("o"), "tailrace_groups_leaderless", onC);
     await untilMetric(cluster.node("o"), "tailrace_groups_queued", onC);
     await untilPrints(
-      cluster,
+      cluster.node("a"),
       ["cluster", "status"],
       /Node o is getting a copy of s\d, and is behind in 3 other streams/,
     );
-    await untilPrints(cluster, ["cluster", "status"], /4 streams have no leader/);
+    await untilPrints(cluster.node("a"), ["cluster", "status"], /4 streams have no leader/);
 
     const { code, stdout } = await runCli(cluster.node("a").url, [
       "cluster",

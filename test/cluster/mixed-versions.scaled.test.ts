@@ -20,7 +20,7 @@ import { StreamService } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { storedEntries } from "../protocols/support/audited-node.ts";
 import { Credentials, RpcCaller } from "../protocols/support/secured-node.ts";
 import type { TestAuthority } from "../support/certificates.ts";
-import { runCli } from "../support/cli.ts";
+import { runCli, untilPrints } from "../support/cli.ts";
 import { type Cluster, startCluster } from "../support/cluster.ts";
 import type { ClusterNode, NodeOptions } from "../support/cluster-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
@@ -194,17 +194,6 @@ async function valuesIn(url: string, { stream, form, maxBytes }: ValuesRequest):
     isCaughtUp = nextOffset === highWatermark;
   }
   return values;
-}
-
-/** Runs a command until it prints the expected text. It may have to wait for an election. */
-async function untilPrints(node: ClusterNode, args: readonly string[], expected: RegExp, input?: string) {
-  let last = "";
-  const isPrinted = async () => {
-    const { stdout, stderr } = await runCli(node.url, args, input === undefined ? undefined : Buffer.from(input));
-    last = `${stdout}${stderr}`;
-    return expected.test(last);
-  };
-  await until(isPrinted, () => last);
 }
 
 test("cursors and groups are unavailable while a released node leads _consumers", options, async () => {

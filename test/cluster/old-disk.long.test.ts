@@ -1,10 +1,9 @@
 /** More cases of `old-disk.test.ts`. */
 import assert from "node:assert/strict";
-import * as path from "node:path";
 import { test } from "node:test";
-import { temporaryFolder } from "../support/data-folder.ts";
 import { cliCommand } from "../support/node-process.ts";
-import { fourthReleasedCommit, needsRelease, unpackReleased } from "../support/released.ts";
+import { fourthReleasedCommit, needsRelease } from "../support/released.ts";
+import { releasedProgram } from "../support/released-program.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
 import {
@@ -24,9 +23,7 @@ test("nodes of an earlier release expose an old disk, which a repair makes a new
   ...options,
   ...needsRelease(fourthReleasedCommit),
 }, async () => {
-  const sources = temporaryFolder();
-  unpackReleased(sources, fourthReleasedCommit);
-  const program = [process.execPath, path.join(sources, "src", "cli", "main.ts")];
+  const program = releasedProgram(fourthReleasedCommit);
   await withCluster({ nodes: 3, voters: 1, start: 1, program }, async (cluster) => {
     const a = cluster.node("a");
     await append(a, "s", "1");

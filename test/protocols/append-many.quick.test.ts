@@ -6,6 +6,7 @@ import { Code } from "@connectrpc/connect";
 import { errorOf } from "../../src/client/append/joined-appends.ts";
 import { toRequestError } from "../../src/client/common/errors.ts";
 import { connect } from "../../src/client/index.ts";
+import { envelope } from "./support/raw-call.ts";
 import { gatedNode } from "./support/slow-streams.ts";
 import { startTestNode } from "./support/test-node.ts";
 
@@ -66,7 +67,7 @@ test("a request that is too large, or has a misspelled field, stores nothing", a
   const response = await fetch(`${running.node.url}/tailrace.v1.LogService/AppendMany`, {
     method: "POST",
     headers: { "content-type": "application/connect+json" },
-    body: Buffer.concat([Uint8Array.of(0, 0, 0, 0, json.length), Buffer.from(json)]),
+    body: new Uint8Array(envelope(Buffer.from(json))),
   });
   assert.match(await response.text(), /expectedOfset/);
   assert.throws(() => running.node.streams.get("rejected"));

@@ -1,5 +1,6 @@
 import { spawn } from "node:child_process";
 import { cliCommand } from "./node-process.ts";
+import { until } from "./until.ts";
 
 /** How a command ended. */
 export interface CliResult {
@@ -67,4 +68,20 @@ export async function runCli(
   if (input !== undefined) await run.write(input);
   run.closeInput();
   return run.ended;
+}
+
+/** Repeats a command until its output or its error matches. It may have to wait for an election. */
+export async function untilPrints(
+  { url }: { readonly url: string },
+  args: readonly string[],
+  expected: RegExp,
+  input?: string,
+): Promise<void> {
+  let printed = "";
+  const isPrinted = async () => {
+    const { stdout, stderr } = await runCli(url, args, input === undefined ? undefined : Buffer.from(input));
+    printed = `${stdout}${stderr}`;
+    return expected.test(printed);
+  };
+  await until(isPrinted, () => printed);
 }

@@ -176,6 +176,11 @@ export function textsOf({ messages }: { readonly messages: readonly UIMessage[] 
   );
 }
 
+/** The texts of these questions and of the model's answers. */
+export function turns(...questions: string[]): string[] {
+  return questions.flatMap((question) => [question, `re ${question}`]);
+}
+
 export function isIdle({ status }: Chat<UIMessage>): boolean {
   return status === "ready" || status === "error";
 }

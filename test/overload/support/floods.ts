@@ -5,6 +5,7 @@
 import { gzipSync } from "node:zlib";
 import { concurrently } from "../../../src/base/concurrently.ts";
 import type { Tailrace } from "../../../src/client/index.ts";
+import { envelope } from "../../protocols/support/raw-call.ts";
 
 export const greedyUser = "greedy";
 const home = `users/${greedyUser}/`;
@@ -43,11 +44,7 @@ function unary(rpc: string, request: object): FloodRequest {
 }
 
 function streaming(rpc: string, requests: readonly object[]): FloodRequest {
-  const envelopes = requests.map((request) => {
-    const envelope = Buffer.from(`\0\0\0\0\0${JSON.stringify(request)}`);
-    envelope.writeUInt32BE(envelope.length - 5, 1);
-    return envelope;
-  });
+  const envelopes = requests.map((request) => envelope(Buffer.from(JSON.stringify(request))));
   const headers = { "content-type": "application/connect+json" };
   return { path: `/tailrace.v1.${rpc}`, headers, body: Buffer.concat(envelopes) };
 }

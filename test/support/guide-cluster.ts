@@ -8,7 +8,7 @@ import * as path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { UIMessageChunk } from "ai";
 import { prepareAuth } from "../../src/cli/serve/dev-auth.ts";
-import * as currentAdapter from "../../src/client/ai/index.ts";
+import { handleChat, TailraceChatTransport } from "../../src/client/ai/index.ts";
 import { connect, signToken, type Tailrace } from "../../src/client/index.ts";
 import { type ClusterOptions, startCluster } from "./cluster.ts";
 import { Metrics } from "./metrics.ts";
@@ -65,13 +65,10 @@ interface Question {
   readonly page: Tailrace;
   readonly user: string;
   readonly tokens: number;
-  /** The module `tailrace/client/ai` of the version that the clients have. */
-  readonly adapter?: typeof currentAdapter;
 }
 
 /** Asks a question in a new chat, and fails unless the whole answer arrives. */
-export async function askInNewChat({ backend, page, user, tokens, adapter = currentAdapter }: Question) {
-  const { handleChat, TailraceChatTransport } = adapter;
+export async function askInNewChat({ backend, page, user, tokens }: Question) {
   const askedAtMs = performance.now();
   const prefix = `users/${user}/`;
   const writtenAtMs: number[] = [];

@@ -31,7 +31,7 @@ test("a stream that was created without a placement may have been on any voter s
   assert.deepEqual((await readDiskHistory(Readable.from(log))).holders(6), [a, c, b3]);
 });
 
-test("the history doesn't cover a stream that is older than a trim, before or during the reading", async () => {
+test("a stream that is older than a trim, before or during the reading, may be on the latest disks", async () => {
   for (const left of [log.slice(4), log.toSpliced(2, 2)]) {
     const history = await readDiskHistory(Readable.from(left));
     assert.ok(history.holders(1).includes(b3));

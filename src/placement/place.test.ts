@@ -80,6 +80,7 @@ describe("place()", () => {
   test("groups of mixed sizes are spread evenly too", () => {
     const random = new SimRandom(7);
     const load = filled(6, () => random.between(1, 5), 1000);
+    // A leader's neighbour is preferred until it has `replicasPerStep` more.
     assert.ok(spread(load, "replicas") <= 12, `replicas differ by ${spread(load, "replicas")}`);
     assert.ok(spread(load, "leaders") <= 1, `leaders differ by ${spread(load, "leaders")}`);
   });

@@ -54,7 +54,9 @@ export function detailsOf(reports: Reports, group: string): string {
 }
 
 function isDetail({ work }: Measurement): boolean {
-  return /, steps of |, 40 answers|short lives|records delivered|the busiest one's|^voters .* at another voter/.test(work);
+  return /, steps of |, 40 answers|short lives|records delivered|the busiest one's|^voters .* at another voter/.test(
+    work,
+  );
 }
 
 /** A row for each load, and a column for each system. A load that ran by two protocols has a column for each. */

@@ -8,7 +8,7 @@ import * as path from "node:path";
 import { fileURLToPath } from "node:url";
 import { chartOf } from "./chart.ts";
 import { commandParts } from "./commands.ts";
-import { figureParts, headlineParts, runsOf, detailsOf } from "./figures.ts";
+import { detailsOf, figureParts, headlineParts, runsOf } from "./figures.ts";
 import { withParts } from "./markdown.ts";
 import { metricParts } from "./metrics.ts";
 import { rpcParts } from "./rpc.ts";

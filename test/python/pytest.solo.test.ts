@@ -7,16 +7,19 @@ import { needs } from "../support/skip.ts";
 import { downloads } from "../tools/downloads.ts";
 import { run, source, tool } from "./commands.ts";
 
-for (const [name, python, tests, needed] of [
-  ["Python 3.10", downloads.oldestPython.path("env/bin/python"), [], needs(downloads.oldestPython)],
-  // Cancellation has changed in 3.11.
-  ["the machine's Python", tool("python"), ["-k", "cancel or stop or deletion or exception"], needs(downloads.python)],
-] as const) {
-  test(`its tests pass on ${name}`, { timeout: 900_000, ...needed, ...needsPostgres }, async (t) => {
-    const postgres = await startPostgres();
-    t.after(() => postgres.stop());
-    const variables = { DATABASE_URL: postgres.url, TAILRACE_COMMAND: JSON.stringify(cliCommand) };
-    const pytest = [python, "-m", "pytest", "-q", "--tb=short", "-p", "no:cacheprovider", source, ...tests];
-    assert.match(await run(pytest, variables), /\n\d+ passed(, \d+ deselected)? in /);
-  });
+const options = { timeout: 900_000, ...needs(downloads.oldestPython), ...needs(downloads.python), ...needsPostgres };
+
+test("its tests pass on Python 3.10 and on the machine's Python", options, async () => {
+  // Both mostly wait, so they run side by side. Cancellation has changed in 3.11.
+  await Promise.all([
+    assertPasses(downloads.oldestPython.path("env/bin/python")),
+    assertPasses(tool("python"), "-k", "cancel or stop or deletion or exception"),
+  ]);
+});
+
+async function assertPasses(python: string, ...selection: string[]): Promise<void> {
+  const postgres = await startPostgres();
+  const variables = { DATABASE_URL: postgres.url, TAILRACE_COMMAND: JSON.stringify(cliCommand) };
+  const pytest = [python, "-m", "pytest", "-q", "--tb=short", "-p", "no:cacheprovider", source, ...selection];
+  assert.match(await run(pytest, variables).finally(() => postgres.stop()), /\n\d+ passed(, \d+ deselected)? in /);
 }

@@ -59,7 +59,8 @@ describe("a volume that is full to its last byte", () => {
     const restarted = new RestartedFolder("full disk", temporaryFolder(), { data, freeSpaceReserve: 0 });
     const counts = { rejected: 0, trimmed: 0, ackedAgain: 0, startsFull: 0 };
     for (let cycle = 0; cycle < cycles; cycle++) {
-      const fillAt = restarted.random.between(200, 1500);
+      // The first cycle waits for a trim, which needs a log with several segments.
+      const fillAt = restarted.random.between(cycle === 0 ? 1200 : 200, 1500);
       const seen = new Count();
       let stage: "space" | "full" | "space again" | "full again" = "space";
       const { how } = await restarted.run({ ...load, changesAfterRejections: 20 }, (report) => {
@@ -68,7 +69,7 @@ describe("a volume that is full to its last byte", () => {
           volume().fill();
           stage = "full";
           seen.clear();
-        } else if (stage === "full" && seen.of("removed") > 2) {
+        } else if (stage === "full" && seen.of("removed") > 2 && (cycle > 0 || seen.of("trimmed") > 0)) {
           counts.rejected += seen.of("rejected");
           counts.trimmed += seen.of("trimmed");
           volume().empty();
@@ -104,7 +105,6 @@ describe("a volume that is full to its last byte", () => {
     await restarted.end();
     console.log(`full disk: ${restarted.ledger.acknowledged} batches acknowledged, ${JSON.stringify(counts)}`);
     assert.equal(counts.startsFull, cycles);
-    assert.ok(counts.trimmed > 0);
   });
 
   test("C015: a node names the limit, reads, trims and deletes, and starts while it is full", {

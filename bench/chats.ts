@@ -13,7 +13,7 @@ import { tokensPerS } from "./chats/tokens.ts";
 import { chosen } from "./chosen.ts";
 import { cpuS, residentBytes } from "./cluster/usage.ts";
 import { machineFacts } from "./peers/machine.ts";
-import { type Measurement, previousRelease, type Unit } from "./peers/report.ts";
+import { type Measurement, previousRelease, pythonBackend, type Unit } from "./peers/report.ts";
 import { ourSystem, record } from "./peers.ts";
 
 interface Options {
@@ -59,7 +59,7 @@ export async function benchChats(parent: string, options: Options): Promise<void
   const starts: Record<string, { side: string; nodes: number; start(folder: string): Promise<System | undefined> }[]> =
     {
       checkout: onNodes("tailrace", {}),
-      python: onNodes("Python backend", { isPython: true }).filter(({ nodes }) => nodes === 3),
+      python: onNodes(pythonBackend, { isPython: true }).filter(({ nodes }) => nodes === 3),
       released: onNodes(previousRelease, { commit }),
       redis: [{ side: "Redis relay", nodes: 3, start: (folder) => startRelay(folder, options.install) }],
     };

@@ -7,6 +7,7 @@ import {
   formatSide,
   type Measurement,
   previousRelease,
+  pythonBackend,
   type Report,
   type Reports,
 } from "../../bench/peers/report.ts";
@@ -26,12 +27,13 @@ const headlines = [
   ["bulk", "append 100 KB (tailrace: AppendStream, 1,000 records), 16 in flight", "appends of 100 KB, on one node"],
 ] as const;
 
-/** Beside other systems, but not beside earlier releases. */
+/** Beside other systems, but not beside variants of tailrace. */
 export function headlinesOf(reports: Reports): Measurement[] {
   return headlines.map(([group, work, words]) => {
     const found = reports[group]?.measurements.find((each) => each.work === work);
     const measurement = present(found, `the benchmark has measured "${work}"`);
-    return { ...measurement, work: words, sides: measurement.sides.filter(({ name }) => name !== previousRelease) };
+    const sides = measurement.sides.filter(({ name }) => name !== previousRelease && name !== pythonBackend);
+    return { ...measurement, work: words, sides };
   });
 }
 

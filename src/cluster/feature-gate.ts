@@ -43,6 +43,7 @@ export class ClusterGatePeers implements GatePeers {
       event_digests: new TrackedSupport(context, "event_digests"),
       short_lived_streams: new TrackedSupport(context, "short_lived_streams"),
       unasked_votes: new TrackedSupport(context, "unasked_votes"),
+      uptime: new TrackedSupport(context, "uptime"),
     };
   }
 

@@ -189,5 +189,6 @@ const noPeers: GatePeers = {
     event_digests: supported,
     short_lived_streams: supported,
     unasked_votes: supported,
+    uptime: supported,
   },
 };

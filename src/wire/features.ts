@@ -64,13 +64,21 @@ const namedFeatures = [
  * - `short_lived_streams`: `_meta` is trimmed.
  * - `unasked_votes`: the voters of a new stream send their votes in their first fetches.
  * - `creation_wishes`: the leader of `_meta` follows the `CreationWishes` of a forwarded creation.
+ * - `uptime`: the leader of `_meta` records when the cluster has served.
  */
-const transientFeatures = ["creation_wishes", "event_digests", "short_lived_streams", "unasked_votes"] as const;
+const transientFeatures = [
+  "creation_wishes",
+  "event_digests",
+  "short_lived_streams",
+  "unasked_votes",
+  "uptime",
+] as const;
 
 export const firstLevel = "level_1";
+export const secondLevel = "level_2";
 /** The level of this version. A release with new features adds one. */
-export const currentLevel = "level_2";
-export type Level = typeof firstLevel | typeof currentLevel;
+export const currentLevel = "level_3";
+export type Level = typeof firstLevel | typeof secondLevel | typeof currentLevel;
 
 /** The features that each level adds. A released list never changes: its nodes would be taken to support the addition. */
 const levels = new Map<Level, readonly string[]>([
@@ -102,7 +110,8 @@ const levels = new Map<Level, readonly string[]>([
       "snapshots",
     ],
   ],
-  [currentLevel, ["branches", "stream_quotas"]],
+  [secondLevel, ["branches", "stream_quotas"]],
+  [currentLevel, ["uptime"]],
 ]);
 /** Oldest first. A catalogue lists a level only after all earlier ones. */
 export const supportedLevels = [...levels.keys()];

@@ -23,6 +23,7 @@ const withRelease = { timeout, ...needsRelease(thirdReleasedCommit) };
 const folder = temporaryFolder();
 const withQuotas = releasedProgram(fourthReleasedCommit);
 const released = releasedProgram(thirdReleasedCommit);
+const levels = ["level_1", "level_2", "level_3"];
 
 test("three new nodes lose their leader, and each first use succeeds at once", { timeout }, async () => {
   const known = await Credentials.create(path.join(folder, "certs"));
@@ -49,11 +50,10 @@ test("three new nodes lose their leader, and each first use succeeds at once", {
   await rpc("AccessService/SetPolicy", { policy: JSON.stringify({ rules: [] }) });
 
   const { blockedBy } = (await rpc("ClusterService/GetServers", {})).cluster.downgrade;
-  assert.deepEqual(before.downgrade.blockedBy, ["level_1", "level_2"]);
+  assert.deepEqual(before.downgrade.blockedBy, levels);
   assert.deepEqual(blockedBy.sort(), [
     "forks",
-    "level_1",
-    "level_2",
+    ...levels,
     "lifecycle",
     "policy",
     "push",
@@ -127,7 +127,7 @@ test("a new standalone node is finalized with its peer port, and no older node c
   const [node, old] = [cluster.node("a"), cluster.node("b")];
   assert.deepEqual(await blockersAt(node), []);
   await node.restart({ standalone: false });
-  assert.deepEqual(await blockersAt(node), ["level_1", "level_2"]);
+  assert.deepEqual(await blockersAt(node), levels);
 
   old.start({ program: released });
   await until(
@@ -142,7 +142,7 @@ test("a new standalone node is finalized with its peer port, and no older node c
   await runOk("", ["restore", backup, data, "--node-id", "a"]);
   await cluster.end("SIGKILL");
   await node.restart({ data });
-  assert.deepEqual(await blockersAt(node), ["level_1", "level_2"]);
+  assert.deepEqual(await blockersAt(node), levels);
 });
 
 test("the restored backup of a new standalone node is finalized with its peer port", { timeout }, async () => {
@@ -151,7 +151,7 @@ test("the restored backup of a new standalone node is finalized with its peer po
   await runOk(node.url, ["backup", backup]);
   await runOk("", ["restore", backup, data, "--node-id", "a"]);
   await node.restart({ data, standalone: false });
-  assert.deepEqual(await blockersAt(node), ["level_1", "level_2"]);
+  assert.deepEqual(await blockersAt(node), levels);
 });
 
 test("two founders finalize a cluster that crashed in mid-bootstrap", { timeout }, async () => {
@@ -160,7 +160,7 @@ test("two founders finalize a cluster that crashed in mid-bootstrap", { timeout 
   const survivors = [cluster.node("b"), cluster.node("c")];
   for (const node of survivors) await keepOnlyFirstBatch(node);
   await Promise.all(survivors.map((node) => node.restart()));
-  for (const node of survivors) await until(async () => (await blockersAt(node)).includes("level_2"));
+  for (const node of survivors) await until(async () => (await blockersAt(node)).includes("level_3"));
 });
 
 test("an upgraded standalone node is not finalized with its peer port", withRelease, async () => {
@@ -183,7 +183,7 @@ test("a cluster with an older founder is finalized only by the command", withRel
     );
   });
   assert.match(await runOk(url, finalize), /rules out a downgrade/);
-  assert.deepEqual(await blockersAt(cluster.node("a")), ["level_1", "level_2"]);
+  assert.deepEqual(await blockersAt(cluster.node("a")), levels);
 });
 
 async function blockersAt({ url }: ClusterNode): Promise<readonly string[]> {

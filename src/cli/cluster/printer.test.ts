@@ -60,5 +60,6 @@ test("the status names, for each release, the features that rule out a downgrade
   assert.deepEqual(downgradeLines(["policy", "later"]), [
     'downgrade to any release: not possible, because the feature "later" was used',
   ]);
-  assert.deepEqual(downgradeLines(["level_1", "level_2"]), []);
+  assert.match(downgradeLines(["level_1", "level_2"])[0] ?? "", /^downgrade to 5ff75ab: not possible/);
+  assert.deepEqual(downgradeLines(["level_1", "level_2", "level_3"]), []);
 });

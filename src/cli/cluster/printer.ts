@@ -15,7 +15,7 @@ import {
   streamsWords,
 } from "../../cluster/diagnosis/words.ts";
 import { toExposures } from "../../wire/exposure.ts";
-import { currentLevel, featuresUpTo, firstLevel, supportedLevels } from "../../wire/features.ts";
+import { currentLevel, featuresUpTo, firstLevel, secondLevel, supportedLevels } from "../../wire/features.ts";
 import { type Downgrade, type Server, ServerHealth, ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { toNotices } from "../../wire/notice.ts";
 import { toPosition } from "../../wire/position.ts";
@@ -95,6 +95,7 @@ const blockerWords = new Map<string, string>([
 const secondReads = ["policy", "tokens", "recover"];
 /** The releases after 0.1.0, newest first, and the features that they can read. They go by their commits. */
 const laterReleases = [
+  { version: "9bee538", reads: [...secondReads, ...featuresUpTo(secondLevel)] },
   { version: "5ff75ab", reads: [...secondReads, ...featuresUpTo(firstLevel)] },
   {
     version: "6d80f5e",

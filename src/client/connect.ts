@@ -10,7 +10,7 @@ import { bytes, type Codec } from "./common/codec.ts";
 import { checkOpen } from "./common/errors.ts";
 import { changeMaxMs, whenAnswered } from "./common/retry.ts";
 import { type Address, type ConnectOptions, PageClient } from "./page-client.ts";
-import { type CommitConditions, Committer } from "./read/cursor.ts";
+import { Committer } from "./read/committer.ts";
 import { PrefixFollower, type PrefixReadOptions } from "./read/prefix-follower.ts";
 import { RecordReader, type StoredRecord } from "./read/stored-record.ts";
 import { descriptionOf, type StreamOptions, settingsOf } from "./settings.ts";
@@ -64,38 +64,33 @@ export class Tailrace extends PageClient {
     }: PrefixReadOptions & { readonly codec?: Codec<never, unknown> } = {},
   ): AsyncGenerator<RecordOfStream<unknown>, void> {
     checkOpen(this.closed, `follow "${prefix}"`);
-    const { signal, stop } = this.closed.listen(options.signal);
-    const context = { committing: this.committing, signal };
-    const follower = new PrefixFollower(this.servicesOf(prefix), { ...options, prefix, signal });
-    /** Has an entry only for the streams that have an offset to commit. */
-    const committers = new Map<bigint, Committer>();
-    const committerOf = (stream: string, streamId: bigint) => {
-      const onIdle = () => committers.delete(streamId);
-      const send = (offset: number, conditions: CommitConditions) => follower.commit(stream, offset, conditions);
-      const committer = committers.get(streamId) ?? new Committer(send, context, onIdle);
-      committers.set(streamId, committer);
-      return committer;
-    };
+    const { signal: callerSignal, stop } = this.closed.listen(options.signal);
+    const { cursor, onCommitError } = options;
+    const [client, committing] = [this.servicesOf(prefix), this.committing];
+    const committer =
+      cursor === undefined
+        ? undefined
+        : new Committer({ client, cursor, committing, signal: callerSignal, onCommitError, skipsDeleted: true });
+    const signal = committer?.signal ?? callerSignal;
     try {
-      for await (const part of follower.parts()) {
+      for await (const part of new PrefixFollower(client, { ...options, prefix, signal, committer }).parts()) {
         const { stream, streamId } = part;
-        const done = (offset: number, digest: Uint8Array) =>
-          committerOf(stream, streamId).done(offset, streamId, digest);
-        const onDone = options.cursor === undefined ? undefined : done;
+        const onDone =
+          committer && ((offset: number, digest: Uint8Array) => committer.done(stream, streamId, offset, digest));
         const onUndecodable =
           skip && ((error: TypeError, record: StoredRecord<Uint8Array>) => skip(error, { ...record, stream }));
         const records = new RecordReader(stream, codec, { onUndecodable });
         for (const decoding of records.recordsOf(part, signal, onDone)) {
           const record = decoding instanceof Promise ? await decoding : decoding;
           if (record !== undefined) yield { ...record, stream };
+          const turn = committer?.turn();
+          if (turn) await turn;
         }
         if (part.closeReason && !signal.aborted) await options.onClose?.(stream, part.closeReason);
       }
     } finally {
       stop();
-      const ends = [...committers.values()].map((committer) => committer.end());
-      await Promise.allSettled(ends);
-      await Promise.all(ends);
+      await committer?.end();
     }
   }
 }

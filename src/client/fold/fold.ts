@@ -28,7 +28,10 @@ export interface Fold<State, Value> {
 }
 
 /** The read options that can't leave out records unnoticed. */
-export type FoldReadOptions = Omit<StreamReadOptions, "from" | "to" | "limit" | "cursor" | "ifDeleted" | "onCaughtUp">;
+export type FoldReadOptions = Omit<
+  StreamReadOptions,
+  "from" | "to" | "limit" | "cursor" | "onCommitError" | "ifDeleted" | "onCaughtUp"
+>;
 
 export interface FoldOptions<State, Value> extends Fold<State, Value>, FoldReadOptions {}
 

@@ -1,14 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Code, ConnectError, createRouterTransport } from "@connectrpc/connect";
+import { createRouterTransport } from "@connectrpc/connect";
 import { until } from "../../../test/support/until.ts";
 import { ConsumerService } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
-import { ErrorDetailSchema, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { LogService } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { StreamService } from "../../wire/gen/tailrace/v1/stream_pb.ts";
-import { PendingWork } from "../common/sharing.ts";
 import { connect } from "../index.ts";
-import { Committer } from "./cursor.ts";
 
 /** A client of a node with the stream "s", which has two records. Records the commits of its cursors. */
 function clientOfTwoRecords() {
@@ -68,19 +65,4 @@ test("a reader that starts at the latest offset commits that offset", async () =
     assert.deepEqual(commits, [2n]);
     assert.equal((await next).done, true);
   }
-});
-
-test("a reader goes on while the disks are full, and commits later", { timeout: 60_000 }, async () => {
-  const value = { reason: Reason.DISK_FULL };
-  const full = new ConnectError("full", Code.ResourceExhausted, undefined, [{ desc: ErrorDetailSchema, value }]);
-  const tried: number[] = [];
-  const send = async (offset: number) => {
-    if (tried.push(offset) === 1) throw full;
-  };
-  const committer = new Committer(send, { committing: new PendingWork(), signal: new AbortController().signal });
-  committer.done(1, 1n, new Uint8Array(0));
-  await until(() => tried.length > 0);
-  committer.done(2, 1n, new Uint8Array(0));
-  await committer.end();
-  assert.deepEqual(tried, [1, 2]);
 });

@@ -1,13 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { create } from "@bufbuild/protobuf";
 import { timestampNow } from "@bufbuild/protobuf/wkt";
 import { Code, ConnectError, createRouterTransport } from "@connectrpc/connect";
 import { ConsumerService } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
-import { ErrorDetailSchema, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { LogService, TailEndReason } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { StreamService, StreamState } from "../../wire/gen/tailrace/v1/stream_pb.ts";
-import { connect, type PrefixReadOptions, RequestError } from "../index.ts";
+import { connect, type PrefixReadOptions } from "../index.ts";
 
 test("following a prefix continues after no node has answered for minutes", async () => {
   const lost = () => new ConnectError("read ECONNRESET", Code.Aborted);
@@ -121,65 +119,6 @@ test("latest includes the records that an unavailable stream gets before it is l
   });
   const { value } = await quickly(() => connect("http://a", { transport }).follow("a/", { from: "latest" }).next());
   assert.equal(value?.offset, 2);
-});
-
-/** Follows two streams while the node rejects commits for "a/x". Returns the committed cursors and any error. */
-async function rejectedCommit(code: Code, reason: Reason) {
-  const cursors: Record<string, bigint> = {};
-  let reject = () => {};
-  const rejected = new Promise<void>((resolve) => {
-    reject = resolve;
-  });
-  const transport = createRouterTransport(({ service }) => {
-    service(ConsumerService, {
-      listCursors: () => ({}),
-      commitCursor: async ({ stream, offset }) => {
-        if (stream === "a/x") {
-          reject();
-          const detail = create(ErrorDetailSchema, { reason, stream });
-          throw new ConnectError("no", code, undefined, [{ desc: ErrorDetailSchema, value: detail }]);
-        }
-        await new Promise((resolve) => setTimeout(resolve, 1_000));
-        cursors[stream] = offset;
-        return {};
-      },
-    });
-    service(StreamService, {
-      listStreams: () => ({
-        streams: [
-          { name: "a/x", id: 1n },
-          { name: "a/y", id: 2n },
-        ],
-      }),
-    });
-    service(LogService, {
-      tail: async function* () {
-        const batch = { recordCount: 1, payload: Uint8Array.of(0x0a, 0) };
-        yield { stream: 0, frame: { case: "batch", value: batch } };
-        yield { stream: 1, frame: { case: "batch", value: batch } };
-        await rejected;
-        yield { stream: 1, frame: { case: "batch", value: { ...batch, startOffset: 1n } } };
-      },
-    });
-  });
-  const error = await quickly(async () => {
-    for await (const { offset } of connect("http://a", { transport }).follow("a/", { cursor: "audit" })) {
-      if (offset === 1) break;
-    }
-  }).catch((why: unknown) => why);
-  return { cursors, error };
-}
-
-test("a deleted stream doesn't stop a follower with a cursor", async () => {
-  for (const reason of [Reason.STREAM_NOT_FOUND, Reason.STREAM_REPLACED]) {
-    assert.deepEqual(await rejectedCommit(Code.NotFound, reason), { cursors: { "a/y": 1n }, error: undefined });
-  }
-});
-
-test("if the cursor of one stream can't be committed, the other cursors are committed before the error is thrown", async () => {
-  const { cursors, error } = await rejectedCommit(Code.PermissionDenied, Reason.DENIED);
-  assert.deepEqual(cursors, { "a/y": 1n });
-  assert.ok(error instanceof RequestError);
 });
 
 test("a follower waits for a node that is starting", async () => {

@@ -19,7 +19,7 @@ import { ErrorDetailSchema, Reason } from "../../wire/gen/tailrace/v1/error_pb.t
 import { type Stream, StreamState } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromMicros, microsOf } from "../../wire/timestamp.ts";
 import type { NodeClient } from "../common/client.ts";
-import { hasTooManyOpen, isDeletion, RequestError, StaleError, stalenessOf, toRequestError } from "../common/errors.ts";
+import { hasTooManyOpen, RequestError, StaleError, stalenessOf, toRequestError } from "../common/errors.ts";
 import { toPosition } from "../common/position.ts";
 import {
   backoffMs,
@@ -31,20 +31,20 @@ import {
   whenAdmitted,
   whenStarted,
 } from "../common/retry.ts";
-import { type CommitConditions, Cursor } from "./cursor.ts";
+import type { CommitOptions, Committer } from "./committer.ts";
 import { noDigest, type StartPosition } from "./reader.ts";
 import type { StoredRecord } from "./stored-record.ts";
 import { type PartOfStream, reportClose, type StreamPosition, type TailEvents, TailSet } from "./tail-set.ts";
 import { type VisibilityOptions, whileVisible } from "./visibility.ts";
 
-export interface PrefixReadOptions extends VisibilityOptions {
+export interface PrefixReadOptions extends CommitOptions, VisibilityOptions {
   /**
    * Where to start in existing streams. Default: "earliest". Streams created later are read from their first record.
    */
   readonly from?: "earliest" | "latest" | undefined;
   /**
    * The name of a cursor. Each stream that has this cursor is read from the cursor's offset. As with `read`, the cursor
-   * is committed every few seconds and at the end.
+   * is committed every few seconds and at the end, and a rejected commit ends the loop with its error.
    */
   readonly cursor?: string | undefined;
   /** Where to continue if unread records were deleted. By default that is an error with reason BELOW_LOG_START. */
@@ -78,6 +78,8 @@ export interface PrefixOptions extends PrefixReadOptions {
   /** Fail if the first listing reaches no node. By default it is retried for about a minute. */
   readonly failsFast?: boolean;
   readonly events?: PrefixEvents;
+  /** Saves the positions at which "latest" starts. */
+  readonly committer?: Committer | undefined;
 }
 
 export interface PrefixEvents extends TailEvents {
@@ -115,8 +117,6 @@ const listPauseMaxMs = 10_000;
 /** With very many streams, the limit grows with their number. Otherwise listings would keep the node busy. */
 const listPauseMaxMsPerStream = 1;
 const pageSize = 1_000;
-/** Maximum number of starting positions that are committed concurrently. */
-const commitsMax = 100;
 /** A stream is forgotten after it was missing from this many listings. */
 const missingMax = 30;
 /**
@@ -296,20 +296,6 @@ export class PrefixFollower {
     }
   }
 
-  /**
-   * Commits the cursor in a stream. Ignores a deleted stream, whose cursors are deleted with it.
-   * @throws {RequestError}
-   */
-  async commit(stream: string, offset: number, conditions: CommitConditions): Promise<void> {
-    const { cursor } = this.#options;
-    if (cursor === undefined) return;
-    try {
-      await new Cursor(this.#client, stream, cursor).commit(offset, conditions);
-    } catch (error) {
-      if (!isDeletion(toRequestError(error))) throw error;
-    }
-  }
-
   async #findCursors(signal: AbortSignal): Promise<Map<bigint, SavedPosition>> {
     const { cursor } = this.#options;
     const offsets = new Map<bigint, SavedPosition>();
@@ -329,7 +315,7 @@ export class PrefixFollower {
   }
 
   async #list(signal: AbortSignal): Promise<void> {
-    const { prefix, from, includes, failsFast, events } = this.#options;
+    const { prefix, from, includes, failsFast, events, committer } = this.#options;
     this.#firstListAtMs ||= Date.now();
     if (this.#isFirstList) this.#cursors = await this.#findCursors(signal);
     this.#calmUntilMs = Date.now() + calmListEveryMs;
@@ -339,7 +325,7 @@ export class PrefixFollower {
       position.missing += 1;
       if (position.isChosen) chosenNames.add(position.stream);
     }
-    const added: StreamPosition[] = [];
+    const starts: Promise<void>[] = [];
     let pageToken = "";
     do {
       const request = { prefix, pageSize, pageToken };
@@ -348,17 +334,13 @@ export class PrefixFollower {
       for (const stream of page.streams) {
         if (includes?.(stream.name) === false) continue;
         const position = this.#onListed(stream, chosenNames);
-        if (position !== undefined && !position.start && !this.#cursors.has(stream.id)) added.push(position);
+        if (from !== "latest" || !committer || !position || position.start || this.#cursors.has(stream.id)) continue;
+        // Otherwise, after a restart, "latest" would skip the records that were appended in between.
+        starts.push(committer.start(stream.name, stream.id, position.next, position.previousDigest));
       }
       pageToken = page.nextPageToken;
     } while (pageToken !== "");
-    // Commit the starting positions at once. Otherwise, after a restart, "latest" would skip the records that were
-    // appended in between.
-    while (from === "latest" && added.length > 0) {
-      await Promise.all(
-        added.splice(0, commitsMax).map((position) => this.commit(position.stream, position.next, position)),
-      );
-    }
+    if (this.#isFirstList) await Promise.all(starts);
     if (this.#isFirstList) events?.onListed();
     this.#isFirstList = false;
     for (const [id, position] of this.#positions) {

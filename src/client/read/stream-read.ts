@@ -19,7 +19,8 @@ import {
 import { backoffMs, firstContactMaxMs, pause, Watchdog } from "../common/retry.ts";
 import type { PendingWork, SharedAbort } from "../common/sharing.ts";
 import type { Tokens } from "../transport/tokens.ts";
-import { Committer, Cursor } from "./cursor.ts";
+import { type CommitOptions, Committer } from "./committer.ts";
+import { Cursor } from "./cursor.ts";
 import { followParts } from "./follower.ts";
 import { atOffset, type ReadPart, readParts, type StartPosition } from "./reader.ts";
 import type { SharedTails } from "./shared-tails.ts";
@@ -32,7 +33,7 @@ import { isPaused, type VisibilityOptions, whileVisible } from "./visibility.ts"
  */
 export type From = "earliest" | "latest" | number | Date | { readonly last: number } | { readonly position: string };
 
-export interface StreamReadOptions extends DecodeOptions, VisibilityOptions {
+export interface StreamReadOptions extends CommitOptions, DecodeOptions, VisibilityOptions {
   /** Where to start. Default: "earliest". With `cursor`, this applies only if the cursor doesn't exist yet. */
   readonly from?: From | undefined;
   /** End before this offset. */
@@ -41,7 +42,8 @@ export interface StreamReadOptions extends DecodeOptions, VisibilityOptions {
   readonly limit?: number | undefined;
   /**
    * Continue at this cursor, and commit it every few seconds and at the end. A record counts as processed when the loop
-   * asks for the next one. If you break out of the loop, the current record is read again next time.
+   * asks for the next one. If you break out of the loop, the current record is read again next time. If a
+   * commit is rejected, reading fails.
    */
   readonly cursor?: string | undefined;
   /** Where to continue if unread records were deleted. By default that is an error with reason BELOW_LOG_START. */
@@ -114,11 +116,13 @@ export async function* readRecords<Out>(
   let origin = startOf(from);
   if (typeof (options.streamId ?? 0n) !== "bigint") throw new TypeError("streamId must be a bigint");
   if (left === 0) return;
-  const { signal, stop } = closed.listen(options.signal);
+  const { signal: callerSignal, stop } = closed.listen(options.signal);
   const records = new RecordReader(name, codec, options);
   const cursor = options.cursor === undefined ? undefined : new Cursor(client, name, options.cursor);
+  const { onCommitError } = options;
   const committer =
-    cursor && new Committer((offset, conditions) => cursor.commit(offset, conditions), { committing, signal });
+    cursor && new Committer({ client, cursor: cursor.name, committing, signal: callerSignal, onCommitError });
+  const signal = committer?.signal ?? callerSignal;
   const removeReader = options.follow && context.tails ? context.tokens?.addReader(context.name) : undefined;
   try {
     // An id, an offset or an append shows that the stream has existed, so waiting would hide its deletion.
@@ -139,14 +143,17 @@ export async function* readRecords<Out>(
     for await (const part of partsOf(context, origin, options, signal)) {
       const { startOffset, streamId } = part;
       const previousDigest = part.batches.length === 0 ? part.digest : undefined;
-      if (isDue || startOffset > nextOffset) await cursor?.commit(startOffset, { streamId, previousDigest });
+      if (isDue || startOffset > nextOffset) await committer?.start(name, streamId, startOffset, previousDigest);
       isDue = false;
       nextOffset = Math.min(part.nextOffset, to, startOffset + left);
       left -= nextOffset - startOffset;
-      const done = committer && ((offset: number, digest: Uint8Array) => committer.done(offset, streamId, digest));
+      const done =
+        committer && ((offset: number, digest: Uint8Array) => committer.done(name, streamId, offset, digest));
       for (const decoding of records.recordsOf({ ...part, nextOffset }, signal, done)) {
         const record = decoding instanceof Promise ? await decoding : decoding;
         if (record !== undefined) yield record;
+        const turn = committer?.turn();
+        if (turn) await turn;
       }
       if (nextOffset >= to || left === 0) return;
       closeReason = part.closeReason;

@@ -13,6 +13,7 @@ import type { ReceiveRecordsResponse } from "../../wire/gen/tailrace/v1/consumer
 import { ErrorDetailSchema, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { checkWhole } from "../common/arguments.ts";
 import { hasTooManyOpen, isDiskFull, isTokenFailure, RequestError, toRequestError } from "../common/errors.ts";
+import { isRejection } from "../common/rejection.ts";
 import { backoffMs, patientTriesMax, pause, responseMaxMs, stopMaxMs, whenAnswered } from "../common/retry.ts";
 import type { PendingWork, SharedAbort } from "../common/sharing.ts";
 import { dateOf, RecordReader, type StoredRecord } from "../read/stored-record.ts";
@@ -394,6 +395,9 @@ class Worker<Out> {
       if (!(await this.#leases.acknowledge(record)) && isHeld) this.#report(new WorkError("leaseLost"), record);
     } catch (error) {
       this.#report(new WorkError("notAcknowledged", error), record);
+      // Otherwise each record would run again and again. The next receive call reports a deleted stream or group.
+      const failure = toRequestError(error);
+      if (isRejection(failure) && failure.code !== Code.NotFound) this.#fail(failure);
     }
   }
 

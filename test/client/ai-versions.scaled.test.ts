@@ -1,4 +1,4 @@
-/** Chats beside the pages and backends of the last release, and with other versions of the AI SDK. */
+/** Chats beside the pages and backends of 0.3, and with other versions of the AI SDK. */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import * as fs from "node:fs";

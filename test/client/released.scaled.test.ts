@@ -6,9 +6,10 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { before, describe, test } from "node:test";
 import { temporaryFolder } from "../support/data-folder.ts";
-import { isLong } from "../support/long.ts";
+import { variantsOf } from "../support/long.ts";
 import { startNode } from "../support/node-process.ts";
 import {
+  fifthReleasedCommit,
   fourthReleasedCommit,
   needsRelease,
   repository,
@@ -30,7 +31,7 @@ const given = [
   ...["RequestError", "StoredRecord<string>", "Stream<string>", "Tailrace"],
 ];
 
-for (const commit of isLong ? [secondReleasedCommit, fourthReleasedCommit] : [fourthReleasedCommit]) {
+for (const commit of variantsOf([fifthReleasedCommit, fourthReleasedCommit, secondReleasedCommit])) {
   describe(`the client of ${commit}`, needsRelease(commit), () => {
     const released = temporaryFolder();
     before(() => {

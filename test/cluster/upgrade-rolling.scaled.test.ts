@@ -11,9 +11,15 @@ import { connect, text } from "../../src/client/index.ts";
 import { runCli } from "../support/cli.ts";
 import { startCluster } from "../support/cluster.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
-import { isLong, longTest } from "../support/long.ts";
+import { longTest, variantsOf } from "../support/long.ts";
 import { cliCommand } from "../support/node-process.ts";
-import { fourthReleasedCommit, needsRelease, releasedCommit, thirdReleasedCommit } from "../support/released.ts";
+import {
+  fifthReleasedCommit,
+  fourthReleasedCommit,
+  needsRelease,
+  releasedCommit,
+  thirdReleasedCommit,
+} from "../support/released.ts";
 import { releasedProgram } from "../support/released-program.ts";
 import { payloadOf } from "../support/streams.ts";
 import { until } from "../support/until.ts";
@@ -22,7 +28,7 @@ import { SteadyWriter } from "./support/steady-writer.ts";
 const options = { ...needsRelease(), timeout: 480_000 };
 const nodes = ["n0", "n1", "n2"];
 
-for (const commit of isLong ? [thirdReleasedCommit, fourthReleasedCommit] : [fourthReleasedCommit]) {
+for (const commit of variantsOf([fifthReleasedCommit, fourthReleasedCommit, thirdReleasedCommit])) {
   test(`a cluster of ${commit} is upgraded under load, and a node can go back until it is finalized`, {
     ...needsRelease(commit),
     timeout: options.timeout,

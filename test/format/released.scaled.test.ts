@@ -15,16 +15,24 @@ import { Code } from "@connectrpc/connect";
 import { pino } from "pino";
 import { addKey, keyFilesIn, signWith } from "../../src/cli/access/keys.ts";
 import { withClient } from "../../src/cli/common/connection.ts";
-import { TailraceChatTransport } from "../../src/client/ai/index.ts";
+import { handleChat, TailraceChatTransport } from "../../src/client/ai/index.ts";
+import { postgresStore } from "../../src/client/ai/postgres.ts";
 import { http2 } from "../../src/client/http2.ts";
-import { connect } from "../../src/client/index.ts";
+import { connect, text } from "../../src/client/index.ts";
 import { createNode } from "../../src/node.ts";
 import { TestAuthority } from "../support/certificates.ts";
 import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { isLong } from "../support/long.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
-import { releasedCommit, releasedCommits, secondReleasedCommit, thirdReleasedCommit } from "../support/released.ts";
+import { needsPostgres, startPostgres } from "../support/postgres.ts";
+import {
+  fourthReleasedCommit,
+  releasedCommit,
+  releasedCommits,
+  secondReleasedCommit,
+  thirdReleasedCommit,
+} from "../support/released.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 
@@ -181,7 +189,8 @@ for (const commit of releasedCommits) {
         assert.deepEqual(JSON.parse(await run("acl", "show")).rules, [
           { subject: "jwt:backend:*", allow: ["view", "append", "create"], streams: ["users/{sub}/*"] },
         ]);
-        assert.equal(await run("quotas", "ls"), "users/{sub}/*: streams 77, bytes 50.0 MB\n");
+        const shared = commit === fourthReleasedCommit ? "" : "rooms/{name}: bytes 33.0 MB\n";
+        assert.equal(await run("quotas", "ls"), `${shared}users/{sub}/*: streams 77, bytes 50.0 MB\n`);
         assert.equal((await run("snapshots", "get", "docs/7")).trim(), '{"sum":55}');
         assert.match(await run("streams", "describe", "docs/7", "--json"), /"snapshot":\{"offset":10,/);
         assert.match(await run("streams", "describe", "jobs/1", "--json"), /"closeReason":"stopped"/);
@@ -191,17 +200,54 @@ for (const commit of releasedCommits) {
         await assert.rejects(tailrace.stream("users/bob/notes").create(), { code: Code.PermissionDenied });
         if (Date.now() > chatKeptUntilMs) return;
         const transport = new TailraceChatTransport({ tailrace, prefix: "users/alice/" });
-        const [{ messages }, { chats }] = [await transport.load("trip"), await transport.list()];
-        const lines = [
-          ...messages.map(
-            ({ role, parts }) => `${role}: ${parts.flatMap((part) => ("text" in part ? part.text : []))}\n`,
-          ),
-          ...chats.map(({ id, title }) => `listed: ${id}, ${title}\n`),
-        ];
-        assert.equal(lines.join(""), fs.readFileSync(path.join(root, "users.chat"), "utf8"));
+        assert.equal(await chatLines(transport), fs.readFileSync(path.join(root, "users.chat"), "utf8"));
       });
     }
+
+    if (commit === fourthReleasedCommit) return;
+
+    test("a repaired stream keeps its records and its paused retention", { timeout: 120_000 }, async () => {
+      const { url } = await start("repaired");
+      const described = JSON.parse(await printed(url, ["streams", "describe", "paused", "--json"]));
+      const { retentionPaused, branches, settings } = described;
+      assert.deepEqual([retentionPaused, branches[0].offset, settings.retentionAgeS], [true, 100, 3_600]);
+      await using tailrace = connect(url);
+      const stream = tailrace.stream("paused", { codec: text });
+      const offsets: number[] = [];
+      for await (const { offset } of stream.read()) offsets.push(offset);
+      assert.deepEqual(offsets, [...Array(100).keys()]);
+      assert.equal((await stream.append("more")).offset, 100);
+      assert.match(await printed(url, ["streams", "resume-retention"]), /of 1 paused stream/);
+    });
+
+    test("a chat in Postgres is loaded and listed", { timeout: 120_000, ...needsPostgres }, async (t) => {
+      const postgres = await startPostgres();
+      t.after(() => postgres.stop());
+      // The dump clears the search path of its connection.
+      const connection = await postgres.pool.connect();
+      await connection
+        .query(fs.readFileSync(path.join(root, "postgres.sql"), "utf8"))
+        .finally(() => connection.release(true));
+      const store = postgresStore(postgres.pool);
+      await store.createTable();
+      await using tailrace = connect((await start("empty")).url);
+      const place = { tailrace, prefix: "users/alice/" };
+      const answer = () => assert.fail("nobody has asked");
+      const fetch = (_: unknown, init?: RequestInit) =>
+        handleChat(new Request("http://localhost/api/chat", init), { ...place, store, answer });
+      const transport = new TailraceChatTransport({ ...place, store: true, fetch });
+      assert.equal(await chatLines(transport), fs.readFileSync(path.join(root, "postgres.chat"), "utf8"));
+    });
   });
+}
+
+/** The texts of the chat "trip", and the list of chats. */
+async function chatLines(transport: TailraceChatTransport): Promise<string> {
+  const [{ messages }, { chats }] = [await transport.load("trip"), await transport.list()];
+  return [
+    ...messages.map(({ role, parts }) => `${role}: ${parts.flatMap((part) => ("text" in part ? part.text : []))}\n`),
+    ...chats.map(({ id, title }) => `listed: ${id}, ${title}\n`),
+  ].join("");
 }
 
 const moreThrice = Buffer.from("more\nmore\nmore\n");

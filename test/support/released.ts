@@ -19,7 +19,15 @@ export const secondReleasedCommit = "1e7a800";
 export const thirdReleasedCommit = "6d80f5e";
 /** The first release with rules for each user, quotas, snapshots, chats and a level. */
 export const fourthReleasedCommit = "5ff75ab";
-export const releasedCommits = [releasedCommit, secondReleasedCommit, thirdReleasedCommit, fourthReleasedCommit];
+/** The first release with paused retention, quotas for shared streams, and chats in Postgres. */
+export const fifthReleasedCommit = "9bee538";
+export const releasedCommits = [
+  releasedCommit,
+  secondReleasedCommit,
+  thirdReleasedCommit,
+  fourthReleasedCommit,
+  fifthReleasedCommit,
+];
 export const repository = fileURLToPath(new URL("../../", import.meta.url));
 
 /** Whether tests can run a release. */

@@ -10,13 +10,14 @@ import { present } from "../base/assert.ts";
 import { sleep } from "../base/sleep.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 import type { DataFolder, GroupLog } from "../log/state/types.ts";
-import { newMetaLog } from "../membership/meta-creation.ts";
+import { createMeta, newMetaLog } from "../membership/meta-creation.ts";
 import type { FirstMetaBatch, MemberNet } from "../membership/types.ts";
 import { BatchKind } from "../model/batch.ts";
 import { DataFolderError } from "../model/disk-errors.ts";
 import type { MemberList } from "../model/member.ts";
+import { diskIdOf } from "../placement/moved-away.ts";
 import { isMajority } from "../raft/group.ts";
-import { diskOf, nodeOf, type ReplicaId } from "../raft/types.ts";
+import { nodeOf, type ReplicaId } from "../raft/types.ts";
 import { nameOf } from "../replica/core-batch.ts";
 import { isCorruption } from "../replica/replica-errors.ts";
 import { corruptCatalogue, metaGroup, metaName } from "../stream/meta-log.ts";
@@ -45,7 +46,8 @@ export interface MetaRebuildOptions {
  */
 export async function needsMetaRebuild(folder: DataFolder): Promise<boolean> {
   const log = folder.log(metaGroup);
-  if (log === undefined) return false;
+  // A repair keeps the streams of a node whose `_meta` is lost.
+  if (log === undefined) return [...folder.groups()].length > 0;
   await readStartupBatches(log);
   if (log.corruption === undefined) return false;
   if (!hasOtherVoters(log, [folder.diskId])) throw corruptCatalogue(log.corruption);
@@ -85,6 +87,7 @@ export async function rebuildMeta(options: MetaRebuildOptions): Promise<void> {
     const firstBatch = await fetchFirstBatch(options);
     if (isStopped()) return;
     if (firstBatch) {
+      if (folder.log(metaGroup) === undefined) await createMeta(folder, firstBatch);
       await folder.rebuild(newMetaLog(firstBatch));
       return;
     }
@@ -96,19 +99,19 @@ export async function rebuildMeta(options: MetaRebuildOptions): Promise<void> {
  * Checks that the discovered cluster is the one this folder belongs to, after corruption has destroyed the cluster id.
  * At least one of the cluster's voters must have the same disk id as a voter stored in the folder. Disk ids are random,
  * so a different cluster can't match.
- * @param note The note of the `_meta` log, which holds the encoded voters.
+ * @param notes The notes of the folder's logs, which hold their encoded voters.
  * @throws {DataFolderError} The folder belongs to a different cluster.
  */
 export function checkSameCluster(
-  note: Uint8Array,
+  notes: readonly Uint8Array[],
   found: { readonly clusterId: string; readonly voters: readonly ReplicaId[] },
 ): void {
-  const known = decodeVoters(note).map(nameOf);
-  const disks = new Set(found.voters.map(diskOf));
-  if (known.some((replica) => disks.has(diskOf(replica)))) return;
+  const known = notes.flatMap((note) => decodeVoters(note).map(nameOf));
+  const disks = new Set(found.voters.map(diskIdOf));
+  if (known.some((replica) => disks.has(diskIdOf(replica)))) return;
   throw new DataFolderError(
     `The list of streams is corrupt in this data folder, and the seeds belong to another cluster, ${found.clusterId}: none of ` +
-      `the voters recorded in this folder (${known.map(nodeOf).join(", ")}) is a voter of that cluster`,
+      `the voters recorded in this folder (${[...new Set(known.map(nodeOf))].join(", ")}) is a voter of that cluster`,
     "Set --seeds to nodes of this folder's cluster. To join the other cluster, start with an empty data folder, and keep this one",
   );
 }

@@ -68,11 +68,7 @@ export function newMetaLog({ checkpoint, startOffset, appendTimeMicros }: FirstM
  */
 export async function clusterOf(folder: DataFolder): Promise<FolderCluster | undefined> {
   const log = folder.log(metaGroup);
-  if (log === undefined) {
-    for (const group of folder.groups())
-      throw unreadable(`the folder has a log for group ${group}, but none for ${metaName} (group 0)`);
-    return undefined;
-  }
+  if (log === undefined) return undefined;
   const { index } = log.base;
   const [base] = await log.read({ from: { index }, belowIndex: index + 1, maxBytes: 1 });
   if (base === undefined) throw unreadable(`${metaName} has no batch at its first index, ${index}`);
@@ -92,7 +88,6 @@ export async function clusterOf(folder: DataFolder): Promise<FolderCluster | und
 }
 
 function unreadable(why: string): DataFolderError {
-  const hint =
-    "Keep this folder. If other nodes have all its streams, start with an empty one: the node then copies them. Otherwise restore a backup";
+  const hint = 'Copy the folder, then run "tailrace repair" on it';
   return new DataFolderError(`Cannot read which cluster the data folder belongs to: ${why}`, hint);
 }

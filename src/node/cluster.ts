@@ -3,15 +3,19 @@
  * @module
  */
 
+import { shellWord } from "../base/shell-word.ts";
 import { hex } from "../base/units.ts";
 import { joinCluster } from "../cluster/start/join.ts";
 import type { Listening } from "../cluster/start/listen.ts";
 import { type Replicating, startReplication } from "../cluster/start/replicate.ts";
 import { collectAfterEach } from "../host/garbage.ts";
 import { systemHash } from "../host/hash.ts";
+import { readMembers } from "../log/members-file.ts";
+import { repairedIn } from "../log/repaired-marker.ts";
 import type { DataFolder } from "../log/state/types.ts";
 import { readCopyRecord } from "../membership/bootstrap-file.ts";
 import { outdatedError } from "../membership/outdated-folder.ts";
+import { DataFolderError } from "../model/disk-errors.ts";
 import { NotLeaderError } from "../replica/replica-errors.ts";
 import { StandaloneReplicas } from "../replica/standalone.ts";
 import { Features } from "../routing/first-use.ts";
@@ -20,6 +24,7 @@ import { type CatalogueCluster, type LocalStreams, openStreams } from "../stream
 import { metaGroup } from "../stream/meta-log.ts";
 import { currentLevel, type UseFeature } from "../wire/features.ts";
 import type { NodeContext } from "./context.ts";
+import { whyNotStandalone } from "./health.ts";
 import { warnOfUsage } from "./log-texts.ts";
 import type { Ports } from "./ports.ts";
 import type { Storage } from "./storage.ts";
@@ -34,7 +39,7 @@ export interface Catalogue {
 /** @throws {DataFolderError} The catalogue can't be read, or the node must stay out of its cluster. */
 export async function openCatalogue(context: NodeContext, ports: Ports, { folder }: Storage): Promise<Catalogue> {
   const { host, options, logger, status, limits, defaults, createOnAppend, archive, disposal } = context;
-  if (!ports.peers) await checkNotOutdated(context, folder);
+  if (!ports.peers) await Promise.all([checkNotOutdated(context, folder), checkAwaitsNobody(context, folder)]);
   const replicating = ports.peers && (await join(ports.peers, folder, ports));
   const useFeature: UseFeature = (feature, action) =>
     replicating
@@ -77,6 +82,18 @@ async function checkNotOutdated(
 ): Promise<void> {
   const copy = await readCopyRecord(path, host.disk, systemHash);
   if (copy?.isOutdated && copy.diskId === hex(diskId)) throw outdatedError({ folder: path, nodeId }, copy.original);
+}
+
+/** A repair may have left streams, or the catalogue, for other nodes to complete. */
+async function checkAwaitsNobody({ host, dataFolder: path }: NodeContext, folder: DataFolder): Promise<void> {
+  if (whyNotStandalone(folder) !== undefined) return;
+  const members = await readMembers(host.disk, path, systemHash);
+  const lacksCatalogue = folder.log(metaGroup) === undefined && members !== undefined;
+  if (!lacksCatalogue && !members?.rebuilt && (await repairedIn(host.disk, path)).length === 0) return;
+  throw new DataFolderError(
+    `The data folder ${path} was repaired, and other nodes of its cluster may have what it has lost`,
+    `Start the node with --peer-listen and --seeds, as before. Only if those nodes are lost for good, run "tailrace repair ${shellWord(path)} --alone"`,
+  );
 }
 
 function catalogueCluster({ current, logs }: Replicating): CatalogueCluster {

@@ -17,7 +17,7 @@ import type { NodeContext } from "./context.ts";
 
 export const corruptJournalAdvice =
   "The node serves the batches that it can verify, but would not start after a crash. " +
-  'Run "tailrace backup" now. If other nodes have all its streams, move its data folder away and restart it with an empty one instead';
+  'Run "tailrace backup" now. Then stop the node, and run "tailrace repair" on its data folder';
 
 const snapshotFull =
   "it can't store more streams, because its journal files are too small. Delete streams, or restart it with a larger " +

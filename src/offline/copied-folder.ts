@@ -11,6 +11,7 @@ import { systemHash } from "../host/hash.ts";
 import type { OfflineHost } from "../host/host.ts";
 import { openToRepair } from "../log/data-folder.ts";
 import { loadId } from "../log/format/folder-id.ts";
+import { readMembers } from "../log/members-file.ts";
 import { BootstrapFile, type CopyRecord, readCopyRecord } from "../membership/bootstrap-file.ts";
 import { resumeHint } from "../model/branch.ts";
 import { metaGroup } from "../model/stream-name.ts";
@@ -84,7 +85,9 @@ async function recordLossOfOnlyCopies(host: OfflineHost, path: string): Promise<
   try {
     const logs = [...folder.groups()].flatMap((id) => folder.log(id) ?? []);
     const own = logs.filter((log) => log.group !== metaGroup && isOwnLog(log, [folder.diskId]));
-    await recordLoss(host.disk, path, folder, new Map(own.map(({ group, durableEnd }) => [group, durableEnd.offset])));
+    const ends = new Map(own.map(({ group, durableEnd }) => [group, durableEnd.offset]));
+    const hasObservers = Boolean((await readMembers(host.disk, path, systemHash))?.observers.length);
+    await recordLoss(folder, ends, { disk: host.disk, path, hasObservers });
   } finally {
     await folder.close();
   }

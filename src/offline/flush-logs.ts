@@ -18,7 +18,7 @@ import {
 import type { LogPosition } from "../log/state/types.ts";
 import type { StoredBatch } from "../model/batch.ts";
 import { checkpointPrefixBytes, decodeCheckpoint, encodeVoters } from "../wire/checkpoint.ts";
-import { isSuccessor } from "../wire/own-log.ts";
+import { isOwnLog, isSuccessor, votersIn } from "../wire/own-log.ts";
 import type { JournaledBatches } from "./check/journal-check.ts";
 import { logFolderPath } from "./check/segment-places.ts";
 import { metaGroup } from "./check/streams-seen.ts";
@@ -59,6 +59,9 @@ export async function flushLogs(
       // Only the generation keeps `takeOver` from mistaking such a log for its stream's only voter.
       generation: old && plan.kind !== "new cluster" && isSuccessor(old) ? old.generation : 0,
     };
+    // The lost frames have added other voters, so this prefix of the catalogue must not lead.
+    if (group === metaGroup && plan.hasPeers && isOwnLog(state, plan.formerDisks))
+      state.generation = present(votersIn(note)[0], "the log has one voter").generation + 1;
     return [{ group, logNumber, state }];
   };
   return logs.concat((await concurrently(plan.logs, logsAtOnce, flush)).flat());

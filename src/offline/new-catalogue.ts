@@ -23,16 +23,18 @@ const defaultSettings: VersionedSettings = { version: 1, ...builtInSettings };
  * Builds the first checkpoint of the new catalogue, encoded as a stored batch. Every stream gets a branch, even one whose log
  * is intact, because the lost part of the catalogue may have paused its retention.
  * @param voter The only voter of the catalogue, and of the streams that are recreated empty.
+ * @param options.undecided The streams that may resume from an observer's copy. Their recovery records their branches.
  */
 export function catalogueCheckpoint(
   plan: NewCatalogue,
   voter: StoredReplica,
-  options: { hash: Hash; nowMicros: number; clusterId: Uint8Array },
+  options: { hash: Hash; nowMicros: number; clusterId: Uint8Array; undecided?: ReadonlySet<number> },
 ): Uint8Array {
   const { index, offset, term, facts } = plan;
   const made = new Set(plan.emptied);
   const clusterId = plan.clusterId ?? options.clusterId;
   const streams = plan.streams.map((stream) => {
+    if (options.undecided?.has(stream.id)) return stream;
     const branch = { offset: plan.ends.get(stream.id) ?? stream.creation.startOffset, micros: options.nowMicros };
     return branched(made.has(stream.id) ? votedBy(stream, voter) : stream, branch);
   });

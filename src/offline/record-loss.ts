@@ -22,13 +22,17 @@ import { isOwnLog, isSuccessor, votersIn } from "../wire/own-log.ts";
 const logsAtOnce = 500;
 
 /**
- * The catalogue's only voter records the branches itself. Any other node gives up its votes in these streams, and leaves
- * the rest to a recovery (`cluster/start/resume-repaired.ts`).
+ * A node that is its whole cluster records the branches itself. Any other node gives up its votes in these streams, and leaves
+ * the rest to a recovery (`cluster/start/resume-repaired.ts`), which prefers an observer's longer copy.
  */
-export async function recordLoss(disk: Disk, path: string, folder: RepairableFolder, ends: NewEnds): Promise<void> {
+export async function recordLoss(
+  folder: RepairableFolder,
+  ends: NewEnds,
+  { disk, path, hasObservers }: { disk: Disk; path: string; hasObservers: boolean },
+): Promise<void> {
   if (ends.size === 0) return;
   const meta = folder.log(metaGroup);
-  if (meta && isOwnLog(meta, [folder.diskId])) return await appendBranches(meta, ends);
+  if (meta && isOwnLog(meta, [folder.diskId]) && !hasObservers) return await appendBranches(meta, ends);
   const logs = [...ends.keys()].flatMap((id) => folder.log(id) ?? []);
   await markRepaired(disk, path, [...ends.keys()]);
   await concurrently(logs, logsAtOnce, async (log) => {

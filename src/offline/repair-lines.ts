@@ -16,6 +16,7 @@ import {
   isCorruptLog,
   type LogPlan,
   type RepairPlan,
+  resumesInCluster,
   startingEmpty,
 } from "./repair-plan.ts";
 import { describeStream } from "./report.ts";
@@ -34,8 +35,11 @@ export function planLines(plan: RepairPlan): string[] {
     const others = checked.names.facts.chosen.observers?.filter((node) => node !== checked.id.id?.nodeId) ?? [];
     if (others.length > 0) lines.push(`observers: not asked. ${compareObserversHint(others.join(", "))}`);
   }
-  if (assumesNoPeers(plan))
-    lines.push("cluster: no other voter was found. If the node has peers, start it with an empty folder instead");
+  if (assumesNoPeers(plan)) lines.push("cluster: no other voter was found, so this node goes on as the only one");
+  if (plan.hasPeers && checked.journal?.isCorrupt)
+    lines.push(
+      "cluster: the node rejoins its other voters, and copies what they have. If it has none, use --alone instead",
+    );
   if (correctsId) lines.push("id: the wrong byte is corrected. Nothing is lost");
   if (checked.journal?.isCorrupt) {
     lines.push(
@@ -57,6 +61,10 @@ export function planLines(plan: RepairPlan): string[] {
         "Access tokens are not kept" +
         (isIntact ? "" : ". Deleted streams may reappear, and streams that have no log here may be missing"),
     );
+    if (plan.observers.length > 0)
+      lines.push(
+        `observers: the node starts once ${plan.observers.join(", ")} can be asked, and takes the lost changes from there`,
+      );
     if (catalogue.facts.policy === emptyPolicy) {
       lines.push(
         'access policy: lost, with its blocks. Only administrators have access until you run "tailrace acl set"',
@@ -82,19 +90,22 @@ export function planLines(plan: RepairPlan): string[] {
   }
   for (const log of logs.filter(isChanged)) lines.push(logLine(plan, log));
   for (const group of startingEmpty(plan))
-    lines.push(`${describeStream(checked, group)}: will be empty when the node starts`);
+    lines.push(
+      `${describeStream(checked, group)}: will be empty when the node starts${plan.observers.length > 0 ? ", unless an observer has it" : ""}`,
+    );
   for (const { id, fork } of catalogue?.streams ?? [])
     if (fork?.isDraft) lines.push(`${describeStream(checked, id)}: an incomplete fork, which the node deletes`);
   lines.push(...pauseLines(plan));
   return checked.names.features.has(archiveFeature) ? [...lines, ...archiveLines(plan)] : lines;
 }
 
-function pauseLines({ catalogue, hasPeers, logs }: RepairPlan): string[] {
+function pauseLines(plan: RepairPlan): string[] {
+  const { catalogue, logs } = plan;
   if ((catalogue?.streams ?? logs.filter(({ outcome }) => outcome === "resumed")).length === 0) return [];
   const resumption =
     "only copies: the cluster resumes each once this node and all observers run. An observer's longer copy is used, and consumers move back";
   const which = catalogue ? "all streams" : "the streams that may lose records";
-  return [...(hasPeers ? [resumption] : []), `retention and expiry: paused for ${which}. ${resumeHint}`];
+  return [...(resumesInCluster(plan) ? [resumption] : []), `retention and expiry: paused for ${which}. ${resumeHint}`];
 }
 
 /** Describes what a repair means for archived records. Only a stream's log lists them. */

@@ -3,12 +3,15 @@
  * @module
  */
 import { sameBytes } from "../base/bytes.ts";
+import type { Members } from "../log/members-file.ts";
 import type { SegmentPosition } from "../log/state/group-state.ts";
 import type { LogPosition } from "../log/state/types.ts";
 import { DataFolderError } from "../model/disk-errors.ts";
 import { lifetimeOf } from "../model/lifetime.ts";
+import { skippedIndexes } from "../model/rebuilt-index.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
 import { createdStateOf } from "../replica/checkpoints.ts";
+import { bytesOf } from "../replica/core-batch.ts";
 import type { CatalogueFacts, StoredStream } from "../wire/catalogue.ts";
 import type { StoredReplica } from "../wire/checkpoint.ts";
 import { hasOtherVoters, isOwnLog, isSuccessor, votersIn } from "../wire/own-log.ts";
@@ -69,15 +72,19 @@ export interface NewCatalogue {
   readonly facts: Omit<CatalogueFacts, "clusterId">;
 }
 
-interface EarlierRepairs {
-  /** The disk ids that the folder had before them. */
+/** What a folder knows outside its journal and logs. */
+interface FolderFiles {
+  readonly members: Members | undefined;
+  /** The node has met another voter. Only the folders of earlier releases lack `members`. */
+  readonly hadPeers: boolean;
+  /** The disk ids that the folder had before earlier repairs. */
   readonly disks: readonly Uint8Array[];
   /** The streams whose only copy they have shortened, and that the cluster has yet to resume. */
   readonly waiting: ReadonlySet<number>;
 }
 
 /** The part of a plan that concerns the whole folder. */
-interface FolderPlan extends Pick<EarlierRepairs, "waiting"> {
+interface FolderPlan extends Pick<FolderFiles, "waiting" | "members"> {
   readonly checked: CheckedFolder;
   readonly kind: RepairKind;
   /**
@@ -92,6 +99,8 @@ interface FolderPlan extends Pick<EarlierRepairs, "waiting"> {
   readonly takesOver: boolean;
   /** The catalogue has other voters after the repair. */
   readonly hasPeers: boolean;
+  /** Without such voters: the observers, which may have whatever this folder loses. The node asks them at its start. */
+  readonly observers: readonly string[];
 }
 
 export interface RepairPlan extends FolderPlan {
@@ -121,8 +130,8 @@ export interface RepairRequest {
  * Plans a repair.
  * @throws {DataFolderError} Only other nodes can repair the catalogue.
  */
-export function planRepair(checked: CheckedFolder, request: RepairRequest, earlier: EarlierRepairs): RepairPlan {
-  const folder = planFolder(checked, request, earlier);
+export function planRepair(checked: CheckedFolder, request: RepairRequest, files: FolderFiles): RepairPlan {
+  const folder = planFolder(checked, request, files);
   const { id, journal, names, misplaced } = checked;
   const { deleted, catalogue: listed } = names;
   const meta = checked.logs.find(({ known }) => known.group === metaGroup);
@@ -142,12 +151,10 @@ export function planRepair(checked: CheckedFolder, request: RepairRequest, earli
 
   const metaPlan = all.find(({ log }) => log === meta);
   const losesChanges = isCatalogueCorrupt && (metaPlan?.end === undefined || metaPlan.lost !== undefined);
-  if (folder.hasPeers) {
+  if (folder.hasPeers && folder.kind === "in place") {
     // A lost log can be replaced by a new replica only if the catalogue has caught up with its stream's creation.
     const isUnknown = ({ known: { group }, end }: CheckedLog) => end === undefined && !listed.has(group);
-    const needsPeers =
-      folder.kind === "in place" ? losesChanges || living.some(isUnknown) : losesChanges && metaPlan?.end === undefined;
-    if (needsPeers) throw repairedByOthers(checked);
+    if (losesChanges || living.some(isUnknown)) throw repairedByOthers(checked);
   }
   const plan = { ...folder, misplaced, correctsId: id.finding !== undefined, emptied };
   const hasUnlisted = isCatalogueCorrupt && [...kept].some((group) => group !== metaGroup && !listed.has(group));
@@ -155,29 +162,38 @@ export function planRepair(checked: CheckedFolder, request: RepairRequest, earli
   // of the catalogue, such as the revocation of a token.
   if (folder.hasPeers || (folder.kind === "in place" && !losesChanges && !hasUnlisted))
     return { ...plan, logs: all, catalogue: undefined, bare: [] };
-  const [logs, catalogue] = [all.filter((one) => one !== metaPlan), newCatalogue(checked, meta, kept, emptied)];
+  const [logs, catalogue] = [all.filter((one) => one !== metaPlan), newCatalogue(folder, meta, kept, emptied)];
   if (folder.kind !== "new cluster") return { ...plan, logs, catalogue, bare: [] };
   const bare = living.filter((log) => isBare(log, journal)).map(({ known }) => known.group);
   return { ...plan, logs, catalogue: forNewCluster(catalogue), bare };
 }
 
-function planFolder(checked: CheckedFolder, request: RepairRequest, earlier: EarlierRepairs): FolderPlan {
-  const { disks: former, waiting } = earlier;
-  const { id, journal } = checked;
+function planFolder(checked: CheckedFolder, request: RepairRequest, files: FolderFiles): FolderPlan {
+  const { disks: former, waiting, members, hadPeers } = files;
+  const { id, journal, names } = checked;
   const isJournalLost = journal?.isCorrupt === true;
   const own = [...(id.id ? [id.id.diskId] : []), ...former];
   const metaState = journal?.groups.get(metaGroup)?.state;
+  // A lost frame may have added the other voters. An earlier repair may have left the catalogue to them.
+  const mayHaveLostVoters = isJournalLost || (metaState === undefined && checked.logs.length > 0);
   const isShared =
+    (mayHaveLostVoters && (members ? !members.isSoleVoter : hadPeers)) ||
     (metaState !== undefined && isSuccessor(metaState)) ||
     votersOf(checked).some(({ diskId }) => !own.some((disk) => sameBytes(disk, diskId)));
   const formerDisks = request.newDiskId ? [] : isJournalLost ? own : former;
   const takesOver = !isJournalLost && journal !== undefined && hasVoterOf(journal, formerDisks);
-  const plan = { checked, formerDisks, takesOver, waiting };
+  const plan = { checked, formerDisks, takesOver, waiting, members, observers: [] };
   // `newDiskId` is for a copy of a node's folder, and the original node may still be running. If the original is the
   // only voter, the copy must start a new cluster. Otherwise the copy stays in the cluster, but doesn't inherit the
   // original's role as a voter.
   if (request.alone || (request.newDiskId && !isShared)) return { ...plan, kind: "new cluster", hasPeers: false };
-  return { ...plan, kind: isJournalLost || request.newDiskId ? "new disk" : "in place", hasPeers: isShared };
+  const kind = isJournalLost || request.newDiskId ? "new disk" : "in place";
+  if (isShared) return { ...plan, kind, hasPeers: true };
+  // The observers of a folder that has lost its cluster's id would reject it.
+  const isKnown = members !== undefined || names.clusterId !== undefined;
+  const listed = isKnown && !members?.rebuilt ? (names.facts.chosen.observers ?? []) : [];
+  const observers = [...new Set([...listed, ...(members?.observers ?? [])])].filter((node) => node !== id.id?.nodeId);
+  return { ...plan, kind, hasPeers: false, observers };
 }
 
 /**
@@ -214,14 +230,8 @@ function forNewCluster(catalogue: NewCatalogue): NewCatalogue {
   };
 }
 
-/**
- * A rebuilt catalogue skips this many indexes. A new stream's id is a catalogue index, and must not repeat the id of a
- * stream that was lost without a trace.
- */
-export const skippedIndexes = 1000;
-
 function newCatalogue(
-  { names, journal, logs }: CheckedFolder,
+  { checked: { names, journal, logs }, members, observers }: FolderPlan,
   meta: CheckedLog | undefined,
   kept: ReadonlySet<number>,
   emptied: readonly number[],
@@ -234,6 +244,7 @@ function newCatalogue(
   const index = Math.max(meta?.knownEnd.index ?? 0, highest + 1) + skippedIndexes;
   const vote = journal?.groups.get(metaGroup)?.state.vote;
   const ends = new Map(logs.flatMap(({ known, end }) => (end ? [[known.group, end.offset] as const] : [])));
+  const { salvaged } = names;
   return {
     old: meta,
     ends,
@@ -246,9 +257,9 @@ function newCatalogue(
       .sort((a, b) => a - b)
       .flatMap((group) => names.stream(group) ?? [])
       .map((stream) => completedIfCopied(stream, ends.get(stream.id))),
-    clusterId: names.clusterId,
+    clusterId: names.clusterId ?? (members && bytesOf(members.clusterId)),
     settings: names.settings,
-    facts: names.salvaged,
+    facts: observers.length === 0 ? salvaged : { ...salvaged, chosen: { ...salvaged.chosen, observers } },
   };
 }
 
@@ -272,6 +283,11 @@ export function withPolicy(plan: RepairPlan): RepairPlan {
 /** Whether the folder becomes the catalogue's only voter, although lost frames may have named others. */
 export function assumesNoPeers({ kind, hasPeers }: RepairPlan): boolean {
   return kind === "new disk" && !hasPeers;
+}
+
+/** Whether the cluster decides where the folder's only copies resume, because an observer may have more. */
+export function resumesInCluster({ hasPeers, observers }: Pick<RepairPlan, "hasPeers" | "observers">): boolean {
+  return hasPeers || observers.length > 0;
 }
 
 /** Whether there is anything to do. */
@@ -331,13 +347,10 @@ function hasVoterOf(journal: CheckedJournal, disks: readonly Uint8Array[]): bool
   return [...journal.groups.values()].some(({ state }) => isOwnLog(state, disks));
 }
 
-export function repairedByOthers({ path, journal }: CheckedFolder): DataFolderError {
-  const move = journal?.isCorrupt
-    ? "Move"
-    : "Start the node: it repairs itself from the others. If it doesn't start, move";
+function repairedByOthers({ path }: CheckedFolder): DataFolderError {
   return new DataFolderError(
     `The catalogue in ${path} is corrupt or incomplete, and only the other nodes of its cluster can repair it`,
-    `${move} the folder away and start the node with an empty one. ` +
+    "Start the node with this folder, and start the other voters: it copies the catalogue from them. Repair again if the status then asks for it. " +
       "Only if a majority of the disks is permanently lost, and no other folder is more complete, use --alone --accept-loss",
   );
 }
@@ -362,11 +375,11 @@ function planLog(folder: FolderPlan, log: CheckedLog, isOrphan: boolean): LogPla
 
 /** @param isCut Whether the log is known to lose batches. */
 function outcomeOf(folder: FolderPlan, group: number, isCut: boolean): LogOutcome {
-  const { checked, kind, formerDisks, takesOver, hasPeers, waiting } = folder;
+  const { checked, kind, formerDisks, takesOver, waiting } = folder;
   // A catalogue without peers is rebuilt instead.
   if (group === metaGroup) return isCut ? "refilled" : "kept";
   // A lost frame doesn't say which logs it extended.
-  if (!isCut && !checked.journal?.isCorrupt && !(takesOver && hasPeers)) return "kept";
+  if (!isCut && !checked.journal?.isCorrupt && !(takesOver && resumesInCluster(folder))) return "kept";
   // Such a log has no vote, but the consent to its earlier repair still counts.
   if (waiting.has(group)) return "resumed";
   const state = checked.journal?.groups.get(group)?.state;

@@ -16,6 +16,7 @@
  * @module
  */
 
+import { present } from "../base/assert.ts";
 import { shellWord } from "../base/shell-word.ts";
 import { counted } from "../base/units.ts";
 import type { Disk, DiskReads } from "../host/disk.ts";
@@ -24,13 +25,15 @@ import type { OfflineHost } from "../host/host.ts";
 import { openToRepair, type RepairableFolder } from "../log/data-folder.ts";
 import { shortenFile, writeSynced } from "../log/disk/files.ts";
 import { type FolderId, makeId, writeId } from "../log/format/folder-id.ts";
-import { peersMarkerName } from "../log/format/format.ts";
+import { membersFileName, peersMarkerName } from "../log/format/format.ts";
+import { type Members, readMembers, writeMembers } from "../log/members-file.ts";
 import { draftName, exchange, isExchangeOpen, writeDraft } from "../log/recovery/new-journal.ts";
 import { keepRepaired, repairedIn } from "../log/repaired-marker.ts";
 import { newClusterId } from "../model/cluster-id.ts";
 import { DataFolderError } from "../model/disk-errors.ts";
 import type { LossPlan } from "../model/loss-plan.ts";
 import { groupOf } from "../replica/cluster-replicas.ts";
+import { hexOf } from "../replica/core-batch.ts";
 import { resumeLog } from "../replica/sole-voter.ts";
 import { type CheckedFolder, checkFolder } from "./check/folder-check.ts";
 import { metaGroup } from "./check/streams-seen.ts";
@@ -49,10 +52,10 @@ import {
   isNeeded,
   type LogPlan,
   losesUnflushed,
+  type NewCatalogue,
   planRepair,
   type RepairPlan,
   type RepairRequest,
-  repairedByOthers,
   withPolicy,
 } from "./repair-plan.ts";
 import { corruptionsIn, findingLines, isCorrupt, jsonOfCheck } from "./report.ts";
@@ -100,6 +103,7 @@ export async function repairOn(host: OfflineHost, folder: string, options: Repai
     quarantines.push(quarantine.name);
     // The consent to an earlier repair was for the node that this folder no longer is.
     if (plan.kind === "new cluster" || options.newDiskId) await keepRepaired(disk, folder, []);
+    if (plan.kind === "new cluster") await disk.remove(`${folder}/${membersFileName}`);
     if (plan.kind !== "in place") await exchange(disk, folder, () => quarantine.move("journal"));
     else if (plan.correctsId) await replaceId(disk, folder, plan.checked.id.bytes);
     const named = await applyThroughLog(host, folder, plan, print);
@@ -177,6 +181,8 @@ async function prepare(
     for (const { file, position } of log.log.excess) await shortenFile(disk, `${folder}/${file}`, position);
   }
   if (plan.catalogue?.old) await quarantine.copyLog(plan.catalogue.old);
+  if (plan.catalogue && plan.observers.length > 0)
+    await writeMembers(disk, folder, systemHash, awaitingObservers(plan, plan.catalogue));
   if (id) {
     // Without a journal, the next run would find the new catalogue after a kill, and take its voter for another node.
     if (assumesNoPeers(plan)) await quarantine.write(`${plannedFolder}/id`, [writeId(id, systemHash)]);
@@ -187,16 +193,33 @@ async function prepare(
   return quarantine;
 }
 
+/** Makes the node compare its rebuilt catalogue with those of the observers (`cluster/start/refill-catalogue.ts`). */
+function awaitingObservers({ checked, members, observers }: RepairPlan, catalogue: NewCatalogue): Members {
+  const { index, old } = catalogue;
+  const { laterChanges, deleted } = checked.names;
+  // A catalogue that is rebuilt twice still lacks what the first repair has lost.
+  const from = members?.rebuilt ?? {
+    intactEnd: old?.end?.index ?? old?.known.base.index ?? 0,
+    end: checked.journal?.isCorrupt ? undefined : old?.knownEnd.index,
+    laterChanges: [...laterChanges],
+    deleted: [...deleted].filter((id) => laterChanges.has(id)),
+  };
+  const clusterId = hexOf(present(catalogue.clusterId, "observers are asked only if the cluster is known"));
+  return { clusterId, isSoleVoter: true, observers, rebuilt: { ...from, index } };
+}
+
 /** The first checkpoint of a rebuilt catalogue. */
 function checkpointOf(
   { clock, random }: OfflineHost,
-  { catalogue }: RepairPlan,
+  { catalogue, logs, emptied, observers }: RepairPlan,
   diskId: Uint8Array,
   generation = 0,
 ): Uint8Array | undefined {
   const nowMicros = clock.nowMicros();
   const clusterId = Buffer.from(newClusterId(nowMicros, random.bytes(16)), "hex");
-  const options = { hash: systemHash, nowMicros, clusterId };
+  const resumed = logs.flatMap(({ log, outcome }) => (outcome === "resumed" ? log.known.group : []));
+  const undecided = new Set(observers.length > 0 ? [...resumed, ...emptied] : []);
+  const options = { hash: systemHash, nowMicros, clusterId, undecided };
   return catalogue && catalogueCheckpoint(catalogue, { diskId, generation }, options);
 }
 
@@ -250,17 +273,18 @@ async function applyThroughLog(host: OfflineHost, folder: string, plan: RepairPl
 
 /** A rebuilt catalogue has the branches in its checkpoint. A new journal begins with that checkpoint. */
 async function recordBranches(host: OfflineHost, folder: RepairableFolder, plan: RepairPlan): Promise<void> {
+  const hasObservers = plan.observers.length > 0;
   if (plan.catalogue) {
     const checkpoint =
       plan.kind === "in place" && checkpointOf(host, plan, folder.diskId, folder.log(metaGroup)?.generation);
     if (checkpoint) await folder.log(metaGroup)?.install(checkpoint);
-    return;
+    if (!hasObservers) return;
   }
   // After a lost journal, only the opened folder knows the voters of some logs.
   const ends = plan.logs
     .filter(({ outcome, log }) => outcome === "resumed" && isOwn(folder, plan, log.known.group))
     .map(({ log: { known }, end }) => [known.group, keptEndOf(plan, known.group, end?.offset)] as const);
-  await recordLoss(host.disk, plan.checked.path, folder, new Map(ends));
+  await recordLoss(folder, new Map(ends), { disk: host.disk, path: plan.checked.path, hasObservers });
 }
 
 /** The lost batches of a log may include the one that made this folder its only voter. */
@@ -309,10 +333,15 @@ export async function planFor(checked: CheckedFolder, request: RepairRequest, di
   const { id, path: folder } = checked;
   if (id.id) {
     const disks = await formerDisks(disk, folder, id.id, systemHash);
-    const plan = planRepair(checked, request, { disks, waiting: new Set(await repairedIn(disk, folder)) });
     const names = await disk.list(folder);
     // rule lost-journal-keeps-peers: otherwise the folder would become a cluster of its own
-    if (assumesNoPeers(plan) && names?.includes(peersMarkerName)) throw repairedByOthers(checked);
+    const [members, hadPeers] = [await readMembers(disk, folder, systemHash), !!names?.includes(peersMarkerName)];
+    const plan = planRepair(checked, request, {
+      disks,
+      members,
+      hadPeers,
+      waiting: new Set(await repairedIn(disk, folder)),
+    });
     return names?.includes("policy") ? withPolicy(plan) : plan;
   }
   const what = `${folder}/id is corrupt and can't be repaired: the journal can't be read without it`;

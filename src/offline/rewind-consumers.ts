@@ -25,7 +25,8 @@ export function consumersIdOf(plan: RepairPlan): number | undefined {
 /** `_consumers` must be intact. Returns the lines to print. */
 export async function rewindConsumers(folder: DataFolder, plan: RepairPlan): Promise<string[]> {
   const id = consumersIdOf(plan);
-  if (id === undefined || !isOwn(folder, plan, id)) return [];
+  // With observers, the ends are not known yet. The cluster moves the consumers back.
+  if (id === undefined || !isOwn(folder, plan, id) || plan.observers.length > 0) return [];
   const log = folder.log(id);
   if (log === undefined) return [];
   const seen = new ConsumersSeen(endsOf(folder, plan));

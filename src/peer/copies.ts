@@ -41,6 +41,19 @@ export interface NodeCopies {
   readonly catalogueEnd?: number;
 }
 
+/** Reads committed batches of a node's copy. There are none below its `baseIndex`. */
+export async function askRange(
+  transport: Transport,
+  clusterId: string,
+  { group, from, maxBytes }: { readonly group: number; readonly from: number; readonly maxBytes: number },
+): Promise<{ batches: Uint8Array; baseIndex: number }> {
+  const request = { clusterId, group: fromPosition(group), from: fromPosition(from), maxBytes: fromPosition(maxBytes) };
+  const { batches, baseIndex } = await createClient(PeerService, transport).range(request, {
+    timeoutMs: rangeTimeoutMs,
+  });
+  return { batches, baseIndex: toPosition(baseIndex, "base_index") };
+}
+
 /** Selects a part of a node's copies. */
 export interface CopiesPage {
   readonly fromGroup: number;
@@ -62,6 +75,8 @@ const allGroups: GroupRange = { start: 0, end: Number.POSITIVE_INFINITY };
 const copiesPerPageMax = 5_000;
 /** For each page. */
 const copiesTimeoutMs = 5_000;
+/** A checkpoint of the catalogue may have 8 MiB, and an observer may be far away. */
+const rangeTimeoutMs = 60_000;
 /** Short, because requests for the cluster's status wait for the response. */
 const diskTimeoutMs = 500;
 

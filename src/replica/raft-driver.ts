@@ -220,11 +220,13 @@ export class RaftDriver implements GroupDriver {
 
   /** Reads committed batches from index `from` on, for another replica that is repairing its log. */
   async range(group: number, from: number, maxBytes: number): Promise<StoredRange> {
-    const log = this.#groups.get(group)?.log;
-    if (!log || from < log.base.index || from >= log.commit.index) {
-      return { batches: new Uint8Array(0), baseIndex: log?.base.index ?? 0 };
-    }
-    const batches = await log.read({ from: { index: from }, belowIndex: log.commit.index, maxBytes });
+    const replica = this.#groups.get(group);
+    if (!replica) return { batches: new Uint8Array(0), baseIndex: 0 };
+    const { log, voters, self } = replica;
+    // An observer gets only committed batches. After a restart only a leader could tell it so, and the one voter may be asking.
+    const belowIndex = voters.length === 1 && voters[0] !== self ? log.durableEnd.index : log.commit.index;
+    if (from < log.base.index || from >= belowIndex) return { batches: new Uint8Array(0), baseIndex: log.base.index };
+    const batches = await log.read({ from: { index: from }, belowIndex, maxBytes });
     const bytes = joinBytes(batches.flatMap(({ header, payload }) => [header, payload]));
     return { batches: bytes, baseIndex: log.base.index };
   }

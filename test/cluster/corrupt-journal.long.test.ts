@@ -3,16 +3,16 @@
  * hint in its error.
  */
 import assert from "node:assert/strict";
-import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
+import { runCli } from "../support/cli.ts";
 import { until } from "../support/until.ts";
 import { caughtUp } from "./support/judge.ts";
 import { lead } from "./support/servers.ts";
 import { flipByte } from "./support/spoil.ts";
 import { backMaxMs, underLoad } from "./support/under-load.ts";
 
-test("a node with a flipped byte in its journal says what to do, and recovers everything with an empty folder", {
+test("a node with a flipped byte in its journal says what to do, and recovers everything after a repair", {
   timeout: 120_000,
 }, async () => {
   await underLoad("corrupt journal", { nodes: 3 }, async ({ cluster, load, stream }) => {
@@ -25,11 +25,8 @@ test("a node with a flipped byte in its journal says what to do, and recovers ev
     assert.match(node.output, /\[ended: 1\]\n$/);
     const [message = ""] = node.output.match(/^tailrace: .*$/m) ?? [];
     assert.match(message, /The journal is corrupt: \S+journal.0, from byte 4096: .* is valid\. /);
-    assert.match(
-      message,
-      /In a cluster with enough healthy nodes, move the data folder away and start the node with an empty one and the same --node-id and --seeds: /,
-    );
-    fs.renameSync(node.data, `${node.data}.away`);
+    assert.ok(message.includes(`run "tailrace repair ${node.data}"`), message);
+    assert.equal((await runCli("", ["repair", node.data, "--accept-loss"])).code, 0);
     node.start();
     await node.ready();
     await caughtUp(node, cluster.others(node), stream);

@@ -51,7 +51,8 @@ test("a voter that has lost its whole journal starts a new cluster only with --a
     await until(() => fs.existsSync(path.join(data, "peers")));
     await cluster.end("SIGKILL");
     fs.rmSync(path.join(data, "journal"), { recursive: true });
-    assert.match((await runCli(nowhere, ["repair", data, "--accept-loss"])).stderr, /only the other nodes/);
+    const repaired = await runCli(nowhere, ["repair", copied(data), "--accept-loss"]);
+    assert.match(String(repaired.stdout), /the node rejoins its other voters/);
     assert.equal((await runCli(nowhere, ["repair", data, "--accept-loss", "--alone"])).code, 0);
     fs.rmSync(path.join(data, "journal"), { recursive: true });
     assert.match(String((await runCli(nowhere, ["repair", data, "--accept-loss"])).stdout), /no other voter was found/);

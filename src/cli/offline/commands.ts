@@ -91,7 +91,7 @@ export function addRepair(program: Command, ended: Ended): void {
           "which loses nothing. A corrupt stream keeps everything before the corruption, and accepts appends " +
           "again. The rest is moved to aside/ in the folder, and nothing is deleted. A corrupt journal is rebuilt, and the " +
           "folder then gets a new disk id. An interrupted repair can be run again. Copy the folder before you repair it. " +
-          "If you have an intact backup, restore that instead of repairing.",
+          "Restore a backup only if it has more records than the repair keeps.",
       ].join("\n"),
     )
     .argument("<folder>", "the data folder")
@@ -107,6 +107,14 @@ export function addRepair(program: Command, ended: Ended): void {
       new Option("--node-id <id>", "with --new-disk-id: the new node id (default: random)").argParser(parseName),
     )
     .option("--keep-disk-id", "with --accept-loss: make this folder the original, though it is marked as a copy")
+    .addOption(
+      new Option(
+        "--without <nodes>",
+        "with --accept-loss: let the repaired node start without these lost observers, such as o1,o2",
+      )
+        .argParser((text) => text.split(",").map((name) => parseName(name)))
+        .conflicts(["alone", "newDiskId", "keepDiskId", "plan", "savePlan", "dryRun"]),
+    )
     .option(
       "--alone",
       "start a new cluster with the data of this folder, when a majority of the old one is permanently lost",

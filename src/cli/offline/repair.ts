@@ -18,6 +18,7 @@ import { planLines } from "../../offline/repair-lines.ts";
 import { lossPlanOf } from "../../offline/repair-losses.ts";
 import { isNeeded, losesNothing, startingEmpty } from "../../offline/repair-plan.ts";
 import { corruptionsIn, findingLines, isCorrupt, jsonOfCheck } from "../../offline/report.ts";
+import { giveUpObservers } from "../../offline/without-observers.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { lossLines, type PlanOptions, printPreview, readPlan, savePlan } from "../common/plan-file.ts";
 import { withDiskHints } from "./verify.ts";
@@ -27,6 +28,8 @@ export interface RepairFlags extends RepairOptions, PlanOptions {
   readonly dryRun?: boolean;
   /** Make this folder the original, even though it is marked as a copy of another node's folder. */
   readonly keepDiskId?: boolean;
+  /** The observers for which the repaired node shall no longer wait. */
+  readonly without?: readonly string[];
 }
 
 const endsNote = "Each offset is where this folder's copy ends. If no other node had more, nothing is lost.";
@@ -79,6 +82,11 @@ async function run(folder: string, options: RepairFlags, report: Report): Promis
         throw new CommandError("--keep-disk-id can't be combined with --new-disk-id or --alone.", exitCodes.usage);
       }
       return (await keepDiskId(systemHost, folder, options, report.print)) ? exitCodes.ok : exitCodes.failed;
+    }
+    const { without } = options;
+    if (without) {
+      const isDone = await giveUpObservers(systemHost, folder, { ...options, without }, report.print);
+      return isDone ? exitCodes.ok : exitCodes.failed;
     }
     const saved =
       options.plan === undefined ? undefined : readPlan(options.plan, options.alone ? "repair --alone" : "repair");

@@ -145,8 +145,9 @@ function quorum(overview: Overview, nowMs: number): Finding[] {
     const why = `These nodes are copying the catalogue again, and have no vote meanwhile: ${listed(copying)}`;
     return [problem(`${what}. ${why}`, `${start}. ${aloneAdvice(overview, "the votes is lost for good", intact)}`)];
   }
-  const isDegraded = overview.servers.some(({ isVoter, health }) => isVoter && health === ServerHealth.DEGRADED);
-  const cause = isDegraded ? "see the degraded nodes" : "the voters can't reach each other's peer ports";
+  const hasVoter = (kind: ServerHealth) => overview.servers.some(({ isVoter, health }) => isVoter && health === kind);
+  const unwell = (hasVoter(ServerHealth.DEGRADED) && "degraded") || (hasVoter(ServerHealth.STARTING) && "starting");
+  const cause = unwell ? `see the ${unwell} nodes` : "the voters can't reach each other's peer ports";
   return [problem(what, `Check again in a few seconds. If this persists, ${cause}`)];
 }
 

@@ -44,6 +44,9 @@ export interface Overview {
 
 /** Maximum number of stream names in each list of a GetServers response, such as the leaderless streams. */
 export const namesMax = 1000;
+/** A copy that hasn't started ranks like the smallest lag that the status reports. */
+const unstartedLagMs = 10_000;
+
 /** Combines the nodes' responses. `responses[0]` must come from the node that was queried first. */
 export function assemble(responses: readonly StatusResponse[], unreached: readonly Unreached[]): Overview {
   const own = new Map(
@@ -179,11 +182,10 @@ function serverOf(first: Server, own: Server | undefined, rows: readonly Server[
  * so the nodes' counts can be added up.
  */
 function worstLag(lags: readonly Lag[]): Lag | undefined {
+  // A copy that hasn't started may be a lost one. A lag of some milliseconds in another stream must not hide it.
+  const msOf = ({ ms, batches }: Lag) => Number(ms ?? (batches === undefined ? unstartedLagMs : 0));
   const [worst] = lags.toSorted(
-    (a, b) =>
-      Number(b.ms ?? 0n) - Number(a.ms ?? 0n) ||
-      Number(b.batches ?? 0n) - Number(a.batches ?? 0n) ||
-      b.reason - a.reason,
+    (a, b) => msOf(b) - msOf(a) || Number(b.batches ?? 0n) - Number(a.batches ?? 0n) || b.reason - a.reason,
   );
   return worst && { ...worst, streams: lags.reduce((sum, { streams }) => sum + streams, 0n) };
 }

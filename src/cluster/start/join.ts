@@ -3,12 +3,12 @@
  * @module
  */
 
-import { present } from "../../base/assert.ts";
 import { sameBytes } from "../../base/bytes.ts";
 import { every } from "../../base/every.ts";
 import { waitAtMost } from "../../base/sleep.ts";
 import { systemHash } from "../../host/hash.ts";
 import { loadId } from "../../log/format/folder-id.ts";
+import { readMembers } from "../../log/members-file.ts";
 import { markPeers } from "../../log/peers-marker.ts";
 import type { DataFolder } from "../../log/state/types.ts";
 import { advertisedAddress } from "../../membership/advertised-address.ts";
@@ -36,6 +36,7 @@ import {
 import { OtherNodes } from "../other-nodes.ts";
 import type { Listening } from "./listen.ts";
 import type { ClusterNodeOptions } from "./options.ts";
+import { refillCatalogue } from "./refill-catalogue.ts";
 
 export interface Joined extends Listening {
   readonly folder: DataFolder;
@@ -73,7 +74,7 @@ export async function joinCluster(listening: Listening, folder: DataFolder): Pro
   const isMetaCorrupt = await needsMetaRebuild(folder);
   const stored = await storedOrigin(folder, isMetaCorrupt);
   if (isMetaCorrupt) {
-    const damage = folder.log(metaGroup)?.corruption;
+    const damage = folder.log(metaGroup)?.corruption ?? "its log is lost";
     logger.error(
       { damage },
       `The list of streams is corrupt on this node: ${damage}. Copying it again from another node`,
@@ -90,6 +91,14 @@ export async function joinCluster(listening: Listening, folder: DataFolder): Pro
   markPeers(membership, options.host.disk, options.dataFolder, (err) =>
     logger.warn({ err }, "Cannot record in the data folder that this node has peers"),
   );
+  const others = new OtherNodes({
+    membership,
+    transports,
+    certificates,
+    isBlocked,
+    random: options.host.random.fraction,
+  });
+  await refillCatalogue({ options, folder, clusterId, others });
   const meta = folder.log(metaGroup);
   const isSole = meta && stored?.voters.every((voter) => voter === selfOf(folder, meta.generation));
   return {
@@ -100,7 +109,7 @@ export async function joinCluster(listening: Listening, folder: DataFolder): Pro
     clusterId,
     membership,
     foundingLevels: levelsUpTo(stored?.standaloneLevel ?? membership.foundingLevel),
-    others: new OtherNodes({ membership, transports, certificates, isBlocked, random: options.host.random.fraction }),
+    others,
     isMetaRebuilt: isMetaCorrupt,
     // A node whose catalogue was rebuilt must wait for a leader, because it knows no streams until it hears from one.
     mayServeLeaderless: origin !== undefined && !isMetaCorrupt,
@@ -109,6 +118,7 @@ export async function joinCluster(listening: Listening, folder: DataFolder): Pro
 
 /** Undefined for a new data folder, and if corruption has made the cluster id unreadable. */
 async function storedOrigin(folder: DataFolder, isMetaCorrupt: boolean): Promise<Origin | undefined> {
+  if (folder.log(metaGroup) === undefined) return undefined;
   try {
     const stored = await clusterOf(folder);
     const note = folder.log(metaGroup)?.note;
@@ -177,8 +187,9 @@ async function findCluster(
   const found = await waitFor(membership.found, membership, options);
   const { clusterId, firstBatch, voters } = originOf(found);
   if (isIdUnreadable) {
-    const { note } = present(folder.log(metaGroup), "a corrupt log exists");
-    checkSameCluster(note, { clusterId, voters });
+    const members = await readMembers(options.host.disk, options.dataFolder, systemHash);
+    const notes = [...folder.groups()].flatMap((id) => folder.log(id)?.note ?? []);
+    if (members?.clusterId !== clusterId) checkSameCluster(notes, { clusterId, voters });
     await copyMeta(options, { folder, clusterId, membership, net });
   } else await createMeta(folder, firstBatch);
   stored = { clusterId, firstBatch, voters };

@@ -16,6 +16,7 @@ import { LocalView, withDeparted } from "../local-view.ts";
 import { registerClusterMetrics } from "../metrics.ts";
 import { metricsSource } from "../metrics-source.ts";
 import { PeerHealthCache } from "../peer-health.ts";
+import { recordMembers } from "./record-members.ts";
 import { resumeRepairedStreams } from "./resume-repaired.ts";
 import { catalogueCorruption, catalogueProblem, type Routing, seedsProblem } from "./route.ts";
 
@@ -48,6 +49,7 @@ export function serveCluster(routing: Routing, rewindConsumers: RewindConsumers)
   const abdication = new Abdication({ driver, canLead: (node) => others.canLead(node), clock: options.host.clock });
   options.disposal.defer("streams", () => abdication.stop());
   const view = openView(routing, rewindConsumers);
+  recordMembers(routing);
   const repairedProblem = resumeRepairedStreams(routing, view);
   return {
     view,

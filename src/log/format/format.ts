@@ -301,5 +301,7 @@ export const restoreDraftName = "restore.new";
 
 /** See `log/peers-marker.ts`. */
 export const peersMarkerName = "peers";
+/** See `log/members-file.ts`. */
+export const membersFileName = "members";
 /** See `repaired-marker.ts`. */
 export const repairedMarkerName = "repaired";

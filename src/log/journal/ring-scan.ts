@@ -15,6 +15,7 @@
 
 import { present } from "../../base/assert.ts";
 import { roundUp } from "../../base/bytes.ts";
+import { shellWord } from "../../base/shell-word.ts";
 import type { DiskFile } from "../../host/disk.ts";
 import { DataFolderError } from "../../model/disk-errors.ts";
 import { numberedNames } from "../disk/files.ts";
@@ -122,7 +123,7 @@ export async function replayJournal(
 export async function scanRing(place: RingPlace, files?: readonly JournalFile[]): Promise<ScannedRing> {
   const { corruptions, newest, ...ring } = await surveyRing(place, files);
   const [corruption] = corruptions;
-  if (corruption) throw corruptJournal(corruption);
+  if (corruption) throw corruptJournal(place, corruption);
   return { ...ring, newest: present(newest, "a journal without a frame was not reported as corrupt") };
 }
 
@@ -278,14 +279,16 @@ function reader(place: RingPlace, file: DiskFile): FrameReader {
   return new FrameReader(file, place.owner, place.hash);
 }
 
-function corruptJournal({ path, position, why, mayHideNewest }: RingCorruption): DataFolderError {
+function corruptJournal(
+  { folder }: RingPlace,
+  { path, position, why, mayHideNewest }: RingCorruption,
+): DataFolderError {
   const copyHint = mayHideNewest
     ? "If this folder is a copy, the copy may be incomplete: copy the whole folder again. "
     : "";
   return new DataFolderError(
     `The journal is corrupt: ${path}, from byte ${position}: ${why}`,
-    `${copyHint}In a cluster with enough healthy nodes, move the data folder away and start the node with an empty one and the same ` +
-      "--node-id and --seeds: the node then copies its streams from the other nodes. For a standalone node, back up the " +
-      'folder, then run "tailrace repair" on it',
+    `${copyHint}Back up the folder, then run "tailrace repair ${shellWord(folder.slice(0, folder.lastIndexOf("/")))}", also in a cluster. ` +
+      "It keeps the records that no other node has, and the node copies the rest",
   );
 }

@@ -4,13 +4,24 @@
  */
 import type { DiskReads } from "../../host/disk.ts";
 import { isVolumeEntry } from "../../log/disk/volume-entries.ts";
-import { isSegmentFile, peersMarkerName, repairedMarkerName } from "../../log/format/format.ts";
+import { isSegmentFile, membersFileName, peersMarkerName, repairedMarkerName } from "../../log/format/format.ts";
 import { draftName } from "../../log/recovery/new-journal.ts";
 import { leftoversIn } from "../../log/segments/segment-files.ts";
 import type { Finding } from "./finding.ts";
 import type { CheckedLog } from "./log-check.ts";
 
-const ours = new Set(["id", "lock", "journal", "groups", "bootstrap", "bootstrap.new", "policy", peersMarkerName]);
+const ours = new Set([
+  "id",
+  "lock",
+  "journal",
+  "groups",
+  "bootstrap",
+  "bootstrap.new",
+  "policy",
+  peersMarkerName,
+  membersFileName,
+  `${membersFileName}.new`,
+]);
 const removedAtStart = "left over from a crash. The next start removes it";
 /** Descriptions of the other top-level names that tailrace creates. */
 const explanations = new Map([

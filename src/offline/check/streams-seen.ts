@@ -34,6 +34,8 @@ export class StreamsSeen {
   readonly #lastIdOf = new Map<string, number>();
   /** Streams whose deletion was seen. Ids are never reused. */
   readonly deleted = new Set<number>();
+  /** For each stream, the index of its last change after a gap in the catalogue. Id 0 stands for the defaults and quotas. */
+  readonly laterChanges = new Map<number, number>();
   /** Streams whose close is in the intact prefix of their log. */
   readonly closed = new Set<number>();
   /** Streams whose close comes after a corrupt batch. */
@@ -139,34 +141,40 @@ export class StreamsSeen {
     this.facts = catalogueFacts(catalogue);
     this.settings = settings;
     if (isConnected) this.catalogue.clear();
-    for (const stream of catalogue.streams) this.#note(stream, isConnected);
+    else this.laterChanges.set(metaGroup, batch.index);
+    for (const stream of catalogue.streams) this.#note(stream, batch.index, isConnected);
   }
 
   #change(batch: StoredBatch, isConnected: boolean): void {
     const change = decodeMetaChange(batch.payload);
     if (change === undefined) return;
+    const { index, appendTimeMicros: micros } = batch;
     const entries: Entries = {
       get: (id) => (isConnected ? this.catalogue : this.#seen).get(id),
       // After a gap, the deletion of the name's earlier stream may be lost.
       hasName: (name) => isConnected && this.catalogue.has(this.#lastIdOf.get(name) ?? -1),
-      put: (stream) => this.#note(stream, isConnected),
+      put: (stream) => this.#note(stream, index, isConnected),
       remove: (id) => {
         this.deleted.add(id);
         if (isConnected) this.catalogue.delete(id);
+        else this.laterChanges.set(id, index);
       },
     };
-    const { index, appendTimeMicros: micros } = batch;
-    this.facts = applyChange(change, { facts: this.facts, entries, index, micros }, !isConnected);
+    const { facts } = this;
+    this.facts = applyChange(change, { facts, entries, index, micros }, !isConnected);
+    if (!isConnected && (facts.defaults !== this.facts.defaults || facts.quotas !== this.facts.quotas))
+      this.laterChanges.set(metaGroup, index);
     // After a gap, the first use of a feature may be lost too.
     const needed = isConnected ? [] : (kindOf(change).features?.(change) ?? []);
     for (const feature of [...this.facts.features, ...needed.flatMap((name) => gatedFeature(name) ?? [])])
       this.features.add(feature);
   }
 
-  #note(stream: StoredStream, isConnected: boolean): void {
+  #note(stream: StoredStream, index: number, isConnected: boolean): void {
     const { id, creation } = stream;
     this.#seen.set(id, stream);
     if (isConnected) this.#lastIdOf.set(creation.name, id);
     if (isConnected) this.catalogue.set(id, stream);
+    else this.laterChanges.set(id, index);
   }
 }

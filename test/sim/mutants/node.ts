@@ -22,7 +22,7 @@ export const node: Mutants = {
     {
       broken: "the repair of a lost journal splits a node from its cluster",
       rule: "lost-journal-keeps-peers",
-      instead: "",
+      instead: "const [members, hadPeers] = [undefined, false];",
       runs: { ...runs, says: /splits a node/ },
     },
     {

@@ -1,0 +1,153 @@
+/**
+ * Completes the catalogue that a repair has rebuilt on a cluster's only voter, from those of its observers. This precedes
+ * replication, in which the observers would drop their catalogues, and all streams that the rebuilt one lacks. The streams
+ * get their records back afterwards, like any repaired only copy (`resume-repaired.ts`). Each step is safe to repeat.
+ * @module
+ */
+import { present } from "../../base/assert.ts";
+import { concurrently } from "../../base/concurrently.ts";
+import { shellWord } from "../../base/shell-word.ts";
+import { sleep } from "../../base/sleep.ts";
+import { Catalogue } from "../../catalogue/catalogue.ts";
+import { decodeMetaChange } from "../../catalogue/change.ts";
+import { systemHash } from "../../host/hash.ts";
+import { batchBytes, readBatch } from "../../log/format/batch-reader.ts";
+import { firstCheckpoint } from "../../log/format/batch-writer.ts";
+import { type RebuiltFrom, readMembers, writeMembers } from "../../log/members-file.ts";
+import { markRepaired, repairedIn } from "../../log/repaired-marker.ts";
+import type { DataFolder, GroupLog } from "../../log/state/types.ts";
+import { BatchKind } from "../../model/batch.ts";
+import { skippedIndexes } from "../../model/rebuilt-index.ts";
+import { askRange } from "../../peer/copies.ts";
+import type { NodeId } from "../../raft/types.ts";
+import { decodeStoredCheckpoint } from "../../replica/checkpoints.ts";
+import { groupOf } from "../../replica/cluster-replicas.ts";
+import { metaGroup } from "../../stream/meta-log.ts";
+import type { StoredStream } from "../../wire/catalogue.ts";
+import { encodeCheckpoint } from "../../wire/checkpoint.ts";
+import { mergeCatalogues, type ObservedCatalogue } from "../merge-catalogues.ts";
+import type { OtherNodes } from "../other-nodes.ts";
+import type { ClusterNodeOptions } from "./options.ts";
+
+interface Member {
+  readonly options: ClusterNodeOptions;
+  readonly folder: DataFolder;
+  readonly clusterId: string;
+  readonly others: OtherNodes;
+}
+
+const askIntervalMs = 250;
+/** A node that has just started doesn't know the others yet. */
+const quietMs = 5_000;
+const rangeBytes = 1 << 20;
+/** Concurrent creations share a sync. */
+const logsAtOnce = 500;
+
+/** Resolves at once unless a repair has asked for it. Otherwise waits until each observer has answered. */
+export async function refillCatalogue(member: Member): Promise<void> {
+  const { host, dataFolder } = member.options;
+  const members = await readMembers(host.disk, dataFolder, systemHash);
+  if (members?.rebuilt === undefined) return;
+  const { rebuilt, observers } = members;
+  const log = present(member.folder.log(metaGroup), "the node has joined its cluster");
+  // An interrupted repair may have left the old catalogue in place.
+  if (log.base.index >= rebuilt.index) {
+    const observed = await awaitObservers(member, observers);
+    await install(member, log, rebuilt, { observed, observers });
+  }
+  await writeMembers(host.disk, dataFolder, systemHash, { ...members, rebuilt: undefined });
+}
+
+/** The most complete catalogue. Undefined without observers. */
+async function awaitObservers(member: Member, observers: readonly NodeId[]): Promise<ObservedCatalogue | undefined> {
+  const { host, dataFolder, logger, progress, fault } = member.options;
+  const missing = new Set(observers);
+  const why = () => {
+    const names = [...missing];
+    const command = `tailrace repair ${shellWord(dataFolder)} --without ${names.join(",")} --accept-loss`;
+    return (
+      `the repaired list of streams is incomplete. Start ${names.join(", ")}, which may have the lost streams. ` +
+      `Only if that data is lost for good, stop this node and run "${command}"`
+    );
+  };
+  const advice = host.clock.after(quietMs, () => logger.error(`This node can't start yet: ${why()}`));
+  let best: ObservedCatalogue | undefined;
+  try {
+    while (missing.size > 0) {
+      progress(why());
+      const ask = async (node: NodeId) => {
+        const observed = await catalogueOf(member, node).catch(() => undefined);
+        if (observed === undefined) return;
+        missing.delete(node);
+        if (observed.end > (best?.end ?? 0)) best = observed;
+      };
+      await fault.race(Promise.all([...missing].map(ask)));
+      if (missing.size > 0) await fault.race(sleep(host.clock, askIntervalMs));
+    }
+    return best;
+  } finally {
+    advice.cancel();
+  }
+}
+
+/** Undefined if the node hasn't opened its catalogue yet. */
+async function catalogueOf({ others, clusterId }: Member, node: NodeId): Promise<ObservedCatalogue | undefined> {
+  let catalogue: Catalogue | undefined;
+  for (let from = 0; ; ) {
+    const request = { group: metaGroup, from, maxBytes: rangeBytes };
+    const range = await others.ask(node, (transport) => askRange(transport, clusterId, request));
+    if (range === undefined) return undefined;
+    if (range.batches.length === 0 && range.baseIndex <= from)
+      return catalogue && { catalogue: catalogue.snapshot(), end: from };
+    from = Math.max(from, range.baseIndex);
+    for (let bytes = range.batches; bytes.length > 0; from++) {
+      const batch = readBatch(bytes, metaGroup, systemHash);
+      if (batch?.index !== from) return undefined;
+      bytes = bytes.subarray(batchBytes(batch));
+      if (batch.kind === BatchKind.checkpoint) {
+        const stored = decodeStoredCheckpoint(batch).catalogue;
+        catalogue = stored && new Catalogue(stored, from + 1);
+      } else if (batch.kind === BatchKind.records) {
+        catalogue?.add({ change: decodeMetaChange(batch.payload), index: from, micros: batch.appendTimeMicros });
+        catalogue?.commit(from + 1);
+      }
+    }
+  }
+}
+
+async function install(
+  member: Member,
+  log: GroupLog,
+  rebuilt: RebuiltFrom,
+  { observed, observers }: { observed: ObservedCatalogue | undefined; observers: readonly NodeId[] },
+): Promise<void> {
+  const checkpoint = await log.lastCheckpoint();
+  const state = decodeStoredCheckpoint(checkpoint);
+  const own = present(state.catalogue, "a checkpoint of _meta has the catalogue");
+  const merged = (observed && mergeCatalogues(own, rebuilt, observed)) ?? own;
+  await addBlankLogs(member, merged.streams);
+  const index = Math.max(log.durableEnd.index, (observed?.end ?? 0) + skippedIndexes);
+  const chosen = { ...merged.chosen, observers };
+  const catalogue = { ...merged, chosen, ...(merged.archiveId && { shortenedIndex: index }) };
+  const { baseOffset, appendTimeMicros } = checkpoint;
+  const fields = { group: metaGroup, index, baseOffset, term: log.durableEnd.term, appendTimeMicros };
+  await log.install(firstCheckpoint(fields, encodeCheckpoint({ ...state, catalogue }), systemHash));
+}
+
+/** A log that the node created by itself could be its stream's only voter, and would lead without the records. */
+async function addBlankLogs({ options, folder }: Member, streams: readonly StoredStream[]): Promise<void> {
+  const { disk } = options.host;
+  const lacking = streams.flatMap(({ id }) => (folder.log(id) ? [] : id));
+  await markRepaired(disk, options.dataFolder, lacking);
+  const marked = new Set(await repairedIn(disk, options.dataFolder));
+  const add = async (stream: StoredStream) => {
+    if (folder.log(stream.id) === undefined) await folder.create(groupOf(stream)).made;
+    const { generation, durableEnd } = present(folder.log(stream.id), "the log was created");
+    if (generation === 0 && durableEnd.index === 1) await folder.rebuild(groupOf(stream));
+  };
+  await concurrently(
+    streams.filter(({ id }) => marked.has(id)),
+    logsAtOnce,
+    add,
+  );
+}

@@ -1,0 +1,233 @@
+/** An operator who follows the printed advice keeps every record that any disk still has. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { present } from "../../src/base/assert.ts";
+import { text } from "../../src/client/index.ts";
+import { findingsOf } from "../../src/cluster/diagnosis/findings.ts";
+import type { NodeHost } from "../../src/node/host.ts";
+import { changingFolder } from "../../src/offline/check/open-folder.ts";
+import { repairOn } from "../../src/offline/repair.ts";
+import type { Shape } from "../../src/sim/node/cluster.ts";
+import { filesOf } from "../../src/sim/node/damage.ts";
+import { copiesOn } from "../../src/sim/node/folders.ts";
+import { dataFolder, type Machine } from "../../src/sim/node/machine.ts";
+import { openStage, type Stage } from "../../src/sim/node/run.ts";
+import { simulate } from "../../src/sim/node/simulation.ts";
+import { World } from "../../src/sim/node/world.ts";
+import { all } from "../client/support/all.ts";
+
+/** So large that each record goes to a segment. */
+const largeBytes = 20_000;
+
+function scenario(name: string, shape: Partial<Shape>, steps: (stage: Stage) => Promise<void>): void {
+  test(name, { timeout: 120_000 }, async () => {
+    const world = new World(1);
+    const whole = { voters: 1, observers: 0, spares: 0, isStandalone: false, ...shape };
+    await simulate(world, async () => {
+      const stage = await openStage(world, { shape: whole, hasFewReplicas: false, provoked: [] });
+      stage.scene.ledger.hasDamage = true;
+      await steps(stage);
+      await stage.finish();
+    });
+    assert.ifError(world.failure);
+  });
+}
+
+async function fill(
+  { app, scene }: Stage,
+  name: string,
+  count: number,
+  { bytes = 0, first = 0, replicationFactor = 0 } = {},
+) {
+  const stream = app.client.stream(name, { codec: text, replicationFactor });
+  for (let at = first; at < first + count; at++) await stream.append(`<${name} ${at}>`.padEnd(bytes));
+  await scene.world.sleep(1_000);
+}
+
+async function assertHas({ app }: Stage, name: string, count: number): Promise<void> {
+  const found = await all(app.client.stream(name, { codec: text }).read());
+  assert.deepEqual(
+    found.map(({ value }) => value.trim()),
+    Array.from({ length: count }, (_, at) => `<${name} ${at}>`),
+  );
+}
+
+/** Flips a bit wherever `marker` stands in the journal or a segment. */
+async function flip({ operator }: Stage, machine: Machine, marker: string): Promise<void> {
+  const ids = [...(await copiesOn(machine)).values()].map(({ id }) => id);
+  let count = 0;
+  for (const { node, content } of ["journal" as const, ...ids].flatMap((what) => filesOf(machine, what))) {
+    const bytes = Buffer.from(content);
+    for (let at = bytes.indexOf(marker); at >= 0; at = bytes.indexOf(marker, at + 1), count++)
+      node.corrupt(at, Uint8Array.of((content[at] ?? 0) ^ 1));
+  }
+  assert.ok(count > 0, `no file has ${marker}`);
+  operator.damaged.add(machine);
+}
+
+function zeroJournal({ operator }: Stage, machine: Machine): void {
+  for (const { node, content } of filesOf(machine, "journal")) node.corrupt(0, new Uint8Array(content.length));
+  operator.damaged.add(machine);
+}
+
+async function crash(...machines: Machine[]): Promise<void> {
+  for (const machine of machines) machine.cutPower();
+  await Promise.all(machines.map((machine) => machine.switchOff()));
+}
+
+function repairing(host: NodeHost): Promise<void> {
+  return changingFolder(host, dataFolder, (locked) =>
+    repairOn(locked, dataFolder, { acceptLoss: true }, async () => {}),
+  );
+}
+
+async function repairAndStart({ operator }: Stage, machine: Machine): Promise<void> {
+  assert.ok(await operator.commands.repair(machine), operator.commands.nextStep);
+  machine.switchOn();
+}
+
+async function holderOf({ app, scene }: Stage, name: string): Promise<Machine> {
+  const { stream } = await app.client.services.streams.getStream({ name });
+  return scene.cluster.machineOf(stream?.replicas?.leader ?? "");
+}
+
+async function statusText({ operator }: Stage): Promise<string> {
+  const findings = findingsOf(present(await operator.commands.status(), "a node answers"), Date.now());
+  return findings.map(({ what, todo }) => `${what}. ${todo}`).join("\n");
+}
+
+for (const [what, markers] of [
+  ["a frame of its journal", ["<other 8>"]],
+  ["a frame of its journal, and its catalogue", ["_meta", "<other 8>"]],
+  ["its whole journal", []],
+] as const) {
+  scenario(`a node that has lost ${what} keeps its only copies`, { voters: 3 }, async (stage) => {
+    await fill(stage, "single", 40, { bytes: largeBytes, replicationFactor: 1 });
+    const machine = await holderOf(stage, "single");
+    // The journal then no longer has a part of the stream.
+    await machine.stop();
+    await stage.operator.cure();
+    await fill(stage, "other", 10);
+    await crash(machine);
+    for (const marker of markers) await flip(stage, machine, marker);
+    if (markers.length === 0) zeroJournal(stage, machine);
+    machine.switchOn();
+    while (!machine.rejection) await stage.scene.world.sleep(100);
+    assert.match(machine.advice, /run "tailrace repair /);
+    assert.doesNotMatch(machine.advice, /empty/);
+
+    await repairAndStart(stage, machine);
+    stage.operator.lost.add(machine.nodeId);
+    await stage.operator.cure();
+
+    await assertHas(stage, "single", 40);
+    await assertHas(stage, "other", 10);
+  });
+}
+
+scenario("a repaired only voter waits for its observer, and gets its records back", { observers: 1 }, async (stage) => {
+  const { app, operator, scene } = stage;
+  const [voter, observer] = [scene.cluster.machineOf("a"), scene.cluster.machineOf("b")];
+  await fill(stage, "s", 100, { bytes: largeBytes });
+  await app.client.stream("s").cursor("reader").commit(90);
+  await Promise.all([voter.switchOff(), observer.switchOff()]);
+  await flip(stage, voter, "<s 10>");
+  await repairAndStart(stage, voter);
+  await scene.world.sleep(20_000);
+  assert.match(await statusText(stage), /Start b, which may have the lost records/);
+
+  observer.switchOn();
+  await operator.cure();
+
+  await assertHas(stage, "s", 100);
+  const { cursor } = await app.client.services.consumers.getCursor({ stream: "s", cursor: "reader" });
+  assert.equal(cursor?.offset, 90n);
+  await fill(stage, "s", 1, { first: 100 });
+  assert.equal(await holderOf(stage, "s"), voter);
+});
+
+for (const [what, marker] of [
+  ["the creation of a stream", "small"],
+  ["its cluster's id", "_meta"],
+  ["its whole journal", undefined],
+] as const) {
+  scenario(`an only voter that has lost ${what} gets it back from its observer`, { observers: 1 }, async (stage) => {
+    const { app, operator, scene } = stage;
+    const { streams } = app.client.services;
+    const [voter, observer] = [scene.cluster.machineOf("a"), scene.cluster.machineOf("b")];
+    await fill(stage, "large", 5, { bytes: largeBytes });
+    await fill(stage, "deleted", 1, { bytes: largeBytes });
+    await streams.setQuota({ quota: { prefix: "users/*", maxStreams: 7n } });
+    await streams.deleteStream({ name: "deleted" });
+    await fill(stage, "small", 10);
+    await app.client.stream("small").cursor("reader").commit(8);
+    await scene.world.sleep(100);
+    await crash(voter, observer);
+    if (marker) await flip(stage, voter, marker);
+    else zeroJournal(stage, voter);
+    await repairAndStart(stage, voter);
+    await scene.world.sleep(10_000);
+    assert.match(voter.advice, /Start b, which may have the lost streams/);
+
+    observer.switchOn();
+    await operator.cure();
+
+    await assertHas(stage, "small", 10);
+    await assertHas(stage, "large", 5);
+    assert.equal(await app.client.stream("deleted").describe(), undefined);
+    assert.equal((await streams.listQuotas({})).quotas.length, 1);
+    const { cursor } = await app.client.services.consumers.getCursor({ stream: "small", cursor: "reader" });
+    assert.equal(cursor?.offset, 8n);
+  });
+}
+
+scenario("a repaired only voter keeps what has changed since its observer stopped", { observers: 1 }, async (stage) => {
+  const { app, operator, scene } = stage;
+  const [voter, observer] = [scene.cluster.machineOf("a"), scene.cluster.machineOf("b")];
+  for (const name of ["lost-here", "deleted", "replaced"]) await fill(stage, name, 3);
+  await observer.switchOff();
+  for (const name of ["deleted", "replaced"]) await app.client.services.streams.deleteStream({ name });
+  for (const name of ["replaced", "new"]) await fill(stage, name, 5);
+  await crash(voter);
+  await flip(stage, voter, "lost-here");
+  await repairAndStart(stage, voter);
+  observer.switchOn();
+  await operator.cure();
+
+  await assertHas(stage, "lost-here", 3);
+  for (const name of ["replaced", "new"]) await assertHas(stage, name, 5);
+  assert.equal(await app.client.stream("deleted").describe(), undefined);
+});
+
+scenario(
+  "an only voter gets its corrupt catalogue back, even after a killed repair",
+  { observers: 1 },
+  async (stage) => {
+    const { app, operator, scene } = stage;
+    const { streams } = app.client.services;
+    const [voter, observer] = [scene.cluster.machineOf("a"), scene.cluster.machineOf("b")];
+    await streams.setQuota({ quota: { prefix: "users/*", maxStreams: 7n } });
+    await fill(stage, "s", 10, { bytes: largeBytes });
+    // A repair of the journal moves the catalogue to a segment.
+    await crash(voter);
+    zeroJournal(stage, voter);
+    await repairAndStart(stage, voter);
+    await operator.cure();
+    await Promise.all([voter.switchOff(), observer.switchOff()]);
+    await flip(stage, voter, "users/");
+    await flip(stage, voter, "<s 5>");
+    const images = [voter.disk.image(), observer.disk.image()];
+
+    for (let killAfterMs = 0, isKilled = true; isKilled; killAfterMs += 10) {
+      await Promise.all([voter.switchOff(), observer.switchOff()]);
+      voter.insertDisk(images[0]);
+      observer.insertDisk(images[1]);
+      isKilled = (await voter.command(repairing, killAfterMs)) === "killed";
+      await voter.command(repairing);
+      for (const machine of [voter, observer]) machine.switchOn();
+      await operator.cure();
+      await assertHas(stage, "s", 10);
+      assert.equal((await streams.listQuotas({})).quotas.length, 1);
+    }
+  },
+);

@@ -9,7 +9,7 @@ import { fromBinary } from "@bufbuild/protobuf";
 import { Code } from "@connectrpc/connect";
 import { joinBytes } from "../base/bytes.ts";
 import { RecordsSchema } from "../wire/gen/tailrace/v1/record_pb.ts";
-import { acknowledged, producerMessage, tryMaxMs } from "./append/append.ts";
+import { acknowledged, producerMessage, toLastStream, tryMaxMs } from "./append/append.ts";
 import { headersOf, payloadOf, type RecordFields } from "./append/new-record.ts";
 import { type Attempt, OfflineStore, type Outcome, type Rejection } from "./append/offline-store.ts";
 import { checkWhole } from "./common/arguments.ts";
@@ -186,7 +186,10 @@ export class OfflineOutbox<In, Out = In> {
     const batch = joinBytes(entries.map(({ payload }) => payload));
     const request = { stream, batch, settings, producer: producerMessage(producer, 0, sentAtMs) };
     try {
-      acknowledged(await client.log.append(request, { signal, timeoutMs: tryMaxMs }));
+      const options = { signal, timeoutMs: tryMaxMs };
+      acknowledged(
+        await toLastStream(this.#stream.outbox(), (streamId) => client.log.append({ ...request, streamId }, options)),
+      );
       return { kind: "stored" };
     } catch (error) {
       const failure = toRequestError(error, signal);

@@ -20,6 +20,7 @@ import { ClusterTransport } from "./transport/cluster-transport.ts";
 import { type Connection, observed } from "./transport/connection.ts";
 import { withDetours } from "./transport/detour.ts";
 import { createFetchTransport } from "./transport/fetch-transport.ts";
+import { guarded } from "./transport/guards.ts";
 import { nearest, type Picker } from "./transport/picker.ts";
 import { clusterNodes, isPage, type Resolver } from "./transport/resolver.ts";
 import { Tokens } from "./transport/tokens.ts";
@@ -136,7 +137,7 @@ export class PageClient {
       // An error of the listener must not fail the call that has caused the change.
       if (isChange) Promise.resolve(connection).then(options.onConnection).catch(console.error);
     };
-    const reporting = observed(routed, report, tokens);
+    const reporting = observed(guarded(routed, addresses.join()), report, tokens);
     this.#servicesFor = (request) =>
       createClient((!options.transport && tokens?.wrap(reporting, request)) || reporting);
     this.services = this.#servicesFor();

@@ -13,6 +13,7 @@ import { type NewRecord, payloadOf, type RecordFields } from "./append/new-recor
 import type { Appended, Outbox } from "./append/outbox.ts";
 import { createWriter, type StreamWriter, type WriteOptions } from "./append/writer.ts";
 import { checkCloseReason, checkWhole } from "./common/arguments.ts";
+import type { TailraceClient } from "./common/client.ts";
 import { type Codec, forWrites } from "./common/codec.ts";
 import { checkOpen, isDeletion, type RequestError, toRequestError } from "./common/errors.ts";
 import { iterable } from "./common/iterable.ts";
@@ -26,6 +27,7 @@ import { Cursor } from "./read/cursor.ts";
 import type { ReadRecord } from "./read/stored-record.ts";
 import { readRecords, type StreamReadOptions } from "./read/stream-read.ts";
 import { descriptionOf, type StreamDescription, type StreamOptions, settingsOf } from "./settings.ts";
+import { byId } from "./transport/guards.ts";
 import type { WorkContext } from "./work/worker.ts";
 
 export interface AppendConditions extends Fenced {
@@ -91,7 +93,7 @@ export class PageStream<In, Out = In> {
     const settings = this.#settings;
     if (expectedOffset !== undefined) checkWhole(expectedOffset, "expectedOffset");
     checkCloseReason(close, closeReason);
-    const outbox = this.#context.outbox();
+    const outbox = this.#outbox();
     // After an expiry, a new stream would look complete to its readers, although its beginning is missing.
     const needsSameStream = close || settings?.idleTtlS !== undefined || settings?.expiresAt !== undefined;
     const pending = outbox.append({
@@ -146,9 +148,10 @@ export class PageStream<In, Out = In> {
     checkWhole(numbering.sequence, "sequence");
     checkCloseReason(numbering.close, numbering.closeReason);
     const batch = { ...numbering, stream: this.name, records: records.length, settings: this.#settings };
+    const last = this.#outbox();
     const pending = Promise.resolve(payloadOf(records, codec)).then((payload) => {
       const { signal, stop } = closed.listen(numbering.signal);
-      return appendNumbered(client, { ...batch, payload, signal }).finally(stop);
+      return appendNumbered(client, { ...batch, payload, signal, last }).finally(stop);
     });
     const { startOffset, streamId } = await appending.add(pending);
     if (startOffset === undefined) return undefined;
@@ -262,21 +265,16 @@ export class PageStream<In, Out = In> {
   ): Promise<void> {
     checkWhole(offset, "offset");
     const request = { name: this.name, logStart: fromPosition(offset), dropSnapshot };
-    await whenAnswered(() => this.#context.client.streams.trimStream(request, inTime));
+    const { streams } = this.#context.client;
+    await byId((streamId) => whenAnswered(() => streams.trimStream({ ...request, streamId }, inTime)));
   }
 
   /** Deletes the stream with its cursors and groups, after the pending appends. Does nothing if it doesn't exist. */
   async delete(): Promise<void> {
     const { client, name, outbox } = this.#context;
     await outbox().calls.ended();
-    // With the id, a retry can't delete a stream that was created in the meantime. Only `view` reveals the id.
-    const found = await this.describe().catch((error: RequestError) => {
-      if (error.reason !== "DENIED") throw error;
-      return { streamId: undefined };
-    });
-    const request = { name, streamId: found?.streamId };
-    if (found)
-      await whenAnswered(() => client.streams.deleteStream(request, { timeoutMs: changeMaxMs })).catch(unlessDeleted);
+    await deleteByName(client, name);
+    outbox().streamId = undefined;
     this.#streamId = undefined;
   }
 
@@ -284,6 +282,19 @@ export class PageStream<In, Out = In> {
   cursor(name: string): Cursor {
     return new Cursor(this.#context.client, this.name, name);
   }
+
+  /** The outbox, with this handle's stream as its last one, unless it knows a later stream. */
+  #outbox(): Outbox {
+    const outbox = this.#context.outbox();
+    if ((this.#streamId ?? 0) > (outbox.streamId ?? 0)) outbox.streamId = this.#streamId;
+    return outbox;
+  }
+}
+
+/** Does nothing if the stream doesn't exist. @throws {RequestError} */
+export async function deleteByName({ streams }: TailraceClient, name: string): Promise<void> {
+  const options = { timeoutMs: changeMaxMs };
+  await byId((streamId) => whenAnswered(() => streams.deleteStream({ name, streamId }, options))).catch(unlessDeleted);
 }
 
 const inTime = { timeoutMs: responseMaxMs };

@@ -2,7 +2,9 @@
  * Consumer groups: sets of workers that share the records of a stream. The lease rules are in `leases.ts`.
  * @module
  */
+
 import { present } from "../base/assert.ts";
+import { sameBytes } from "../base/bytes.ts";
 import { RecentValues } from "../base/recent-values.ts";
 import type { Clock } from "../host/clock.ts";
 import { TailraceError } from "../model/errors.ts";
@@ -68,6 +70,8 @@ export interface ConsumerGroupChange {
   readonly setter?: (known: StoredConsumerGroup) => RouteSetter | undefined;
   /** Gets the changed group before it is stored. Throws to reject the change. */
   readonly check?: (group: StoredConsumerGroup) => void;
+  /** Called after `check`, unless the group stays as it is. Throws to reject the change. */
+  readonly onChange?: () => void;
   readonly deliveriesMax?: number | undefined;
   readonly nextOffset?: number | undefined;
   /** The position, if the group is new. */
@@ -80,6 +84,8 @@ export interface GroupLeaseRequest extends Pick<LeaseRequest, "maxRecords" | "ma
   /** Identifies the worker's call for `undoReceive`. 0 for none. */
   readonly receiveId?: bigint;
   readonly mustExist?: boolean;
+  /** Called in the transaction. Throws to reject the request. */
+  readonly check?: () => void;
   /** Raises the group's `endOffset`. */
   readonly endOffset?: number;
   /** If true, the group acts as if it had no dead-letter stream. */
@@ -172,6 +178,7 @@ export class ConsumerGroups {
       if (isUndone()) return "undone";
       const found = this.#find(values, name);
       if (found === undefined && request.mustExist) return "missing";
+      request.check?.();
       const known = this.#withOwner(found ?? this.#create(values, name, facts.logStart), name);
       const leaseMs = request.leaseMs ?? known.group.leaseMs;
       const keepsDead = request.isRouteStopped?.(known.group) ?? false;
@@ -282,7 +289,7 @@ export class ConsumerGroups {
   async set(
     log: Stream,
     name: ConsumerGroupName,
-    { nextOffset, startOffset, check, ...settings }: ConsumerGroupChange,
+    { nextOffset, startOffset, check, onChange, ...settings }: ConsumerGroupChange,
     findLogStart: () => Promise<number>,
   ): Promise<ConsumerGroup> {
     /** Resolves with undefined if the group is new and its first offset is not known yet. */
@@ -300,7 +307,10 @@ export class ConsumerGroups {
         };
         const group = nextOffset === undefined ? changed : resetGroup(changed, nextOffset);
         check?.(group);
-        values.set(keyOf(this.#kind, name), encodeConsumerGroup(group));
+        const value = encodeConsumerGroup(group);
+        if (found === undefined || nextOffset !== undefined || !sameBytes(value, encodeConsumerGroup(known)))
+          onChange?.();
+        values.set(keyOf(this.#kind, name), value);
         return { ...group, streamId: name.streamId, name: name.name };
       });
     // A new group needs the stream's first offset. A worker may create the group during that lookup, so the whole

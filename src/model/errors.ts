@@ -33,6 +33,7 @@ export type Reason =
   | "stream_closed"
   | "stale_writer_sequence"
   | "stale_snapshot"
+  | "stale_stamp"
   | "trim_past_snapshot"
   | "stale_epoch"
   | "sequence_gap"
@@ -80,6 +81,7 @@ const codes: Record<Reason, ErrorCode> = {
   stream_closed: "failed_precondition",
   stale_writer_sequence: "failed_precondition",
   stale_snapshot: "failed_precondition",
+  stale_stamp: "failed_precondition",
   trim_past_snapshot: "failed_precondition",
   stale_epoch: "failed_precondition",
   sequence_gap: "failed_precondition",
@@ -129,6 +131,8 @@ export interface ErrorFacts {
   readonly writerSequence?: Uint8Array;
   readonly closeReason?: CloseReason;
   readonly branches?: readonly Branch[];
+  /** The stamp that the leader would accept now. */
+  readonly stamp?: string;
   readonly retryAfterMs?: number;
   /** The archive has not delivered the requested records. */
   readonly needsArchive?: true;

@@ -7,6 +7,7 @@
 import { setNewest } from "../base/bounded-map.ts";
 import type { Clock } from "../host/clock.ts";
 import type { NodeAddress } from "../model/errors.ts";
+import { stampHeader } from "../model/stamp.ts";
 import { rpcSystems, type Span } from "../model/trace.ts";
 import {
   forwardedCallerHeader,
@@ -78,14 +79,14 @@ export class Forward implements Peers {
     node: string,
     path: string,
     message: Uint8Array,
-    { requester, timeoutMs, signal }: PeerCallOptions,
+    { requester, timeoutMs, signal, stamp }: PeerCallOptions,
   ): Promise<Uint8Array> {
     const client = this.#clientOf(node);
     if (client === undefined) throw new UnreachableError(`node ${node} has no known address`);
     if (timeoutMs <= 0) throw new UnreachableError(`the deadline passed before the request was sent to node ${node}`);
     const span = requester.span?.forward(node, path);
     span?.set(rpcSystems.connect);
-    const options = { timeoutMs: Math.ceil(timeoutMs), signal, headers: this.#headersFor(requester, span) };
+    const options = { timeoutMs: Math.ceil(timeoutMs), signal, headers: this.#headersFor(requester, span, stamp) };
     try {
       const response = await client.unary(path, message, options);
       span?.end();
@@ -117,6 +118,7 @@ export class Forward implements Peers {
   #headersFor(
     { address, identity, trace, requestId, wishes }: ForwardedRequester,
     span: Span | undefined,
+    stamp?: string,
   ): Readonly<Record<string, string>> {
     return {
       ...trace,
@@ -124,6 +126,7 @@ export class Forward implements Peers {
       ...(requestId === undefined ? undefined : { [forwardedIdHeader]: requestId }),
       ...(wishes?.writerAt && { [writerAtHeader]: wishes.writerAt }),
       ...(wishes?.unlessForks && { [unlessForksHeader]: "1" }),
+      ...(stamp === undefined ? undefined : { [stampHeader]: stamp }),
       [forwardedHeader]: this.self,
       [forwardedForHeader]: address,
       ...(identity === undefined ? {} : { [forwardedCallerHeader]: identity }),

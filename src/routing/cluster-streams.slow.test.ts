@@ -38,6 +38,7 @@ async function lateStreams(
     defaults: all.defaults,
     paused: new Map(),
     quotas: all.quotas,
+    stamps: all.stamps,
     renew: all.renew,
     forks: all.forks,
     hasForks: all.hasForks.bind(all),

@@ -51,7 +51,6 @@ import { Waits } from "./waits.ts";
 export interface KnownStreams extends Streams<LocalStream> {
   create: LocalStreams["create"];
   getForAppend: LocalStreams["getForAppend"];
-  has: LocalStreams["has"];
   mentions: LocalStreams["mentions"];
   audit: LocalStreams["audit"];
   renew: LocalStreams["renew"];
@@ -59,7 +58,7 @@ export interface KnownStreams extends Streams<LocalStream> {
   caughtUp(): Promise<void>;
 }
 
-export interface ClusterStreamsOptions extends Omit<RouteContext, "waits" | "leaders"> {
+export interface ClusterStreamsOptions extends Omit<RouteContext, "waits" | "leaders" | "stamps"> {
   readonly local: KnownStreams;
   readonly near?: NearNodes;
   /** Whether an append creates a stream that doesn't exist. */
@@ -100,7 +99,7 @@ export class ClusterStreams implements Streams<ServedStream> {
     this.#createOnAppend = createOnAppend;
     this.#canLead = canLead;
     this.#allKnowWishes = allKnowWishes;
-    this.#context = { ...options, waits: new Waits(options.clock), leaders: new Map() };
+    this.#context = { ...options, waits: new Waits(options.clock), leaders: new Map(), stamps: new Map() };
     this.forks = new ClusterForks({
       context: this.#context,
       local: local.forks,
@@ -114,6 +113,10 @@ export class ClusterStreams implements Streams<ServedStream> {
 
   get(name: string, streamId?: number, requester: Requester = itself): ClusterStream {
     return this.#served(this.#local.get(name, streamId), requester);
+  }
+
+  has(name: string, streamId?: number): boolean {
+    return this.#local.has(name, streamId);
   }
 
   async find(name: string, streamId?: number, requester: Requester = itself): Promise<ClusterStream> {
@@ -206,6 +209,10 @@ export class ClusterStreams implements Streams<ServedStream> {
 
   get quotas(): Streams["quotas"] {
     return this.#local.quotas;
+  }
+
+  get stamps(): Streams["stamps"] {
+    return this.#local.stamps;
   }
 
   get paused(): ReadonlyMap<number, string> {
@@ -473,13 +480,14 @@ function asItself({ address, trace, remainingMs }: Requester): Requester {
 
 /** A creation is forwarded even if its append may not be: a redirect would move the writer to the leader of `_meta`. */
 function asCreator(requester: Requester, wishes: CreationWishes): Requester {
-  const { address, identity, trace, requestId, span } = requester;
+  const { address, identity, trace, requestId, span, stamp } = requester;
   return {
     address,
     identity,
     trace,
     requestId,
     span,
+    stamp,
     wishes,
     routing: requester.routing === "forwarded" ? "forwarded" : "pass_on",
     get remainingMs() {

@@ -9,7 +9,7 @@ import { ClosedError, NotLeaderError, OutcomeUnknownError, RejectedError } from 
 import { streamNotFound } from "../stream/stream-errors.ts";
 import type { Routing } from "../stream/types.ts";
 import { LeaderRoute } from "./leader-route.ts";
-import { NoResponseError, UnreachableError } from "./peers.ts";
+import { NoResponseError, type PeerCallOptions, UnreachableError } from "./peers.ts";
 import { notLeader, outcomeUnknown } from "./rejections.ts";
 import { quickLimits, Responses, routeContext, ScriptedGroup, ScriptedMembers } from "./testdata/scripted-route.ts";
 import { Waits } from "./waits.ts";
@@ -55,6 +55,30 @@ const redirectTo = (to: string | undefined) =>
   fail(notLeader(label, to === undefined ? undefined : { nodeId: to, url: "" }));
 
 describe("a request for a leader", () => {
+  test("carries its client's stamp, or else the last one that this node has from the leader", async () => {
+    const context = routeContext({}, ["leader"]);
+    const sent: (string | undefined)[] = [];
+    let current = "first";
+    const there = async (_: string, { stamp }: PeerCallOptions) => {
+      sent.push(stamp);
+      if (stamp !== current)
+        throw new TailraceError("stale_stamp", { what: "Cannot", why: "late", todo: "Again" }, { stamp: current });
+    };
+    const lead = (stamp?: string) =>
+      new LeaderRoute(context, new ScriptedGroup(false), { address: "", stamp }).lead({
+        label,
+        here: assert.fail,
+        there,
+        repeats: true,
+      });
+    await lead();
+    await lead();
+    current = "second";
+    // Only the client knows whether its call is still open.
+    await assertRejectsWith(lead("first"), { reason: "stale_stamp" });
+    assert.deepEqual(sent, ["0", "first", "first", "first"]);
+  });
+
   test("goes to the expected leader of a new stream only if it can be repeated", async () => {
     for (const repeats of [true, false]) {
       const { group, answers, lead } = setUp(repeats ? ["other", "first"] : ["first", "other"]);

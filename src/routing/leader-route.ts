@@ -2,6 +2,8 @@
  * Routes a request to the leader of its group: this node or another node. A forwarded request is never forwarded again.
  * - A request is retried only if all earlier attempts certainly had no effect, or if it is idempotent, like an append
  *   with a producer sequence. Otherwise its outcome is reported as unknown.
+ * - An attempt that the network holds back must not take effect after its retry. So a request names its stream by id, and
+ *   carries a stamp (see `stream/stamps.ts`): its client's, or else this node's.
  * - The leader is found through the local replica, through the hint in another node's error, or by trying the nodes
  *   that hold the stream. If this node has no voting replica, it caches the node that last responded, and relies on
  *   gossip to learn when that node is down. While that node is silent, it asks the others for a successor.
@@ -12,6 +14,7 @@
 import type { Clock, Timer } from "../host/clock.ts";
 import { TailraceError } from "../model/errors.ts";
 import type { Limits } from "../model/limits.ts";
+import { noStamp, stampTriesMax } from "../model/stamp.ts";
 import type { Replica } from "../replica/replica.ts";
 import {
   ClosedError,
@@ -61,6 +64,8 @@ export interface RouteContext {
   readonly onMembers: Events;
   /** The last known leaders of groups in which this node has no vote. */
   readonly leaders: Map<number, string>;
+  /** The latest stamp from each other node. */
+  readonly stamps: Map<string, string>;
 }
 
 /** The Raft group to whose leader a request is routed. */
@@ -355,23 +360,30 @@ export class LeaderRoute {
     });
   }
 
-  async #there<T>(node: string, { there, repeats }: LeaderWork<T>): Promise<T> {
-    const { limits, leaders, waits } = this.#context;
+  async #there<T>(node: string, work: LeaderWork<T>, stampTries = 1): Promise<T> {
+    const { there, repeats } = work;
+    const { limits, leaders, stamps, waits } = this.#context;
     const { id } = this.#group;
     const timeoutMs = withinDeadline(this.#requester, limits.forwardMaxMs);
     // An idempotent request doesn't wait for a response that may never come: it is retried at the next leader.
     const abort = repeats && !this.hasLeft(node) ? this.#abortedByChange(node) : undefined;
     const signal = abort?.signal ?? waits.ended;
+    const given = this.#requester.stamp;
+    const stamp = given ?? (repeats ? (stamps.get(node) ?? noStamp) : undefined);
     try {
-      const response = await there(node, { requester: this.#requester, timeoutMs, signal });
+      const response = await there(node, { requester: this.#requester, timeoutMs, signal, stamp });
       if (!this.#hasVotingReplica) this.#remember(node);
       return response;
     } catch (error) {
-      if (leaders.get(id) === node) leaders.delete(id);
-      throw error;
+      const newer = error instanceof TailraceError ? error.facts.stamp : undefined;
+      if (newer !== undefined) stamps.set(node, newer);
+      else if (leaders.get(id) === node) leaders.delete(id);
+      if (newer === undefined || given !== undefined || stampTries === stampTriesMax) throw error;
     } finally {
       abort?.stop();
     }
+    this.#requester.authorize?.();
+    return await this.#there(node, work, stampTries + 1);
   }
 
   /** Returns a signal that is aborted when `node` is no longer the leader to ask, or this node stops. */

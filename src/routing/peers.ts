@@ -36,6 +36,8 @@ export interface PeerCallOptions {
   readonly requester: ForwardedRequester;
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
+  /** See `Stamps`. */
+  readonly stamp?: string | undefined;
 }
 
 /** The client on whose behalf another node serves a request. */

@@ -18,6 +18,7 @@ export interface ServedStream
   extends Omit<
     Stream,
     | "fence"
+    | "leadingTerm"
     | "keepAlive"
     | "change"
     | "trim"

@@ -156,6 +156,10 @@ export class LocalStream implements Stream, RetainedStream {
     return this.changes.trim(offset, options);
   }
 
+  get leadingTerm(): number | undefined {
+    return this.log.replica?.status.leadingTerm;
+  }
+
   get snapshotPointer(): SnapshotPointer | undefined {
     return this.log.snapshotPointer;
   }

@@ -30,7 +30,7 @@ import { Expiry } from "./expiry.ts";
 import { LocalForks } from "./local-forks.ts";
 import { LocalLogs, succeeds } from "./local-logs.ts";
 import { LocalStream, type StreamArchive } from "./local-stream.ts";
-import { type FirstStart, MetaLog, metaGroup } from "./meta-log.ts";
+import { type FirstStart, MetaLog, metaGroup, metaName } from "./meta-log.ts";
 import { OnlyCopies } from "./only-copies.ts";
 import { ProducerShares } from "./producer-shares.ts";
 import { RecentBatches } from "./producers.ts";
@@ -39,6 +39,7 @@ import { type Renew, StreamRenewals } from "./renewals.ts";
 import { RetentionSchedule } from "./retention-schedule.ts";
 import { fillSettings, sameSettings } from "./settings.ts";
 import { SortedNames } from "./sorted-names.ts";
+import { Stamps } from "./stamps.ts";
 import {
   explainNoSpace,
   nameHasForks,
@@ -146,6 +147,7 @@ export class LocalStreams implements Streams<LocalStream> {
   readonly #changeListeners = new ChangeListeners();
   readonly forks: LocalForks;
   readonly quotas: Quotas;
+  readonly stamps: Stamps;
 
   constructor(options: StreamsOptions, meta: MetaLog) {
     const { logs, limits, clock, retentionIntervalMs: intervalMs, cluster, archive } = options;
@@ -155,6 +157,7 @@ export class LocalStreams implements Streams<LocalStream> {
     this.#options = options;
     this.#meta = meta;
     this.#renewals = renewals;
+    this.stamps = new Stamps(clock);
     this.#writers = new WriterTimeouts(clock, failed, options.acceptsCalls, options.backlog);
     this.#logs = new LocalLogs({ logs, meta, clock, failed, logOf: (id) => this.byId(id)?.log });
     const streams = () => this.#byName.values();
@@ -393,7 +396,14 @@ export class LocalStreams implements Streams<LocalStream> {
     const bounds = this.quotas.boundsOf(name);
     const settings = bounds.settings(this.#settingsOf(name, given), given);
     bounds.checkCreation(given);
-    return this.#creations.start(name, settings, requester, wishes);
+    return this.#startUnlessLate(name, settings, requester, wishes);
+  }
+
+  /** A request from before a deletion must not bring the stream back. */
+  #startUnlessLate(...creation: Parameters<Creations["start"]>) {
+    const [name, , requester] = creation;
+    this.stamps.check(requester?.stamp, this.get(metaName), name);
+    return this.#creations.start(...creation);
   }
 
   /** Creates a draft, unless the name is taken. Returns the stream or draft that has the name. */
@@ -403,7 +413,7 @@ export class LocalStreams implements Streams<LocalStream> {
     if (isEnding(this.#byName.get(name))) await this.#freeName(name);
     const stream =
       this.#byName.get(name) ??
-      (await (this.#creations.get(name) ?? this.#creations.start(name, settings, requester, { draft })).stream);
+      (await (this.#creations.get(name) ?? this.#startUnlessLate(name, settings, requester, { draft })).stream);
     await this.#createLog(stream);
     return stream;
   }
@@ -591,6 +601,7 @@ export class LocalStreams implements Streams<LocalStream> {
         const stream = this.#byName.get(name);
         if (stream?.id !== stored.id) return;
         this.#byName.delete(name);
+        this.stamps.changed(name);
         this.quotas.removed(stored.id);
         if (!stream.log.isDraft) this.#names.delete(name);
         // The stream is deleted even if its log can't be removed now.

@@ -20,6 +20,7 @@ import type { SegmentSize } from "../replica/types.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import type { StateChange } from "../wire/control-kinds.ts";
 import type { Quotas } from "./quotas/quotas.ts";
+import type { Stamps } from "./stamps.ts";
 
 /** The response to a committed append. */
 export interface Receipt {
@@ -234,6 +235,8 @@ export interface Stream {
    * log start never decreases, so a lower offset changes nothing. Throws `past_end` and `trim_past_snapshot`.
    */
   trim(offset: number, options?: TrimOptions): Promise<number>;
+  /** The term in which this node leads the stream, if it does. */
+  readonly leadingTerm: number | undefined;
   /** The committed snapshot, without its value. Valid like `settings`. */
   readonly snapshotPointer: SnapshotPointer | undefined;
   /** Resolves when the snapshot is committed. Throws `stale_snapshot`, `below_log_start`, `past_end` and `limit`. */
@@ -359,6 +362,8 @@ export interface Requester {
   readonly span?: Span | undefined;
   /** Set while a creation is forwarded. */
   readonly wishes?: CreationWishes;
+  /** See `Stamps`. */
+  readonly stamp?: string | undefined;
   /** `pass_on` by default. */
   readonly routing?: Routing;
   /** Time left until the request's deadline. */
@@ -380,6 +385,8 @@ export interface CreationWishes {
 export interface Streams<S = Stream> {
   /** Throws `stream_not_found`, or `stream_replaced` if the name now belongs to another id than `streamId`. */
   get(name: string, streamId?: number, requester?: Requester): S;
+  /** Whether `get` would find the stream. */
+  has(name: string, streamId?: number): boolean;
   /**
    * Like `get`, but fails only if the stream is missing or replaced in the whole cluster, not just on this node. It may
    * return a stream whose deletion this node hasn't seen yet; call `caughtUp` to rule that out.
@@ -387,6 +394,7 @@ export interface Streams<S = Stream> {
   find(name: string, streamId?: number, requester?: Requester): Promise<S>;
   /** The stream to append to. A missing stream is created, with `settings`, if the node is configured to do so. */
   getForAppend(name: string, streamId?: number, requester?: Requester, settings?: Partial<StreamSettings>): Promise<S>;
+  readonly stamps: Stamps;
   /** The defaults of prefixes, as far as this node knows. */
   readonly defaults: PrefixDefaults;
   /** The names of the streams whose retention is paused, by id. */

@@ -106,7 +106,7 @@ const provoked = {
   not_ready: [...writes("led"), ...writes("followed")],
 };
 
-const rejected: Record<Exclude<Reason, keyof typeof provoked>, readonly Request[]> = {
+const rejected: Record<Exclude<Reason, keyof typeof provoked | "stale_stamp">, readonly Request[]> = {
   invalid_field: [
     ...appends({ records: [{ value: btoa("{") }] }),
     web("POST streams/open/records", "{"),
@@ -248,6 +248,8 @@ before(async () => {
 test("each reason is compared on each front, unless that front can't give it", () => {
   const all: Record<string, readonly Request[]> = { ...rejected, ...provoked };
   const reasons = ReasonSchema.values.slice(1).map(({ localName }) => localName.toLowerCase());
+  // The stamp in this error changes with each change, so the nodes' answers differ. See late-requests.test.ts.
+  reasons.splice(reasons.indexOf("stale_stamp"), 1);
   for (const front of fronts) {
     const untried = reasons.filter((reason) => !all[reason]?.some((request) => frontOf(request) === front));
     assert.deepEqual(untried.sort(), Object.keys(impossible[front]).sort(), front);

@@ -46,6 +46,8 @@ function lagging(streams: Streams): Streams {
     isDeleted: (id) => streams.isDeleted(id),
     defaults: streams.defaults,
     paused: new Map(),
+    stamps: streams.stamps,
+    has: (name, streamId) => !notKnownYet.has(name) && streams.has(name, streamId),
     quotas: streams.quotas,
     caughtUp: () => streams.caughtUp(),
     listable: () => streams.listable(),

@@ -44,6 +44,8 @@ function lagging(streams: Streams): Streams {
     isDeleted: (id) => streams.isDeleted(id),
     defaults: streams.defaults,
     paused: new Map(),
+    stamps: streams.stamps,
+    has: (name, streamId) => knownAs(name, streamId) !== undefined || streams.has(name, streamId),
     quotas: streams.quotas,
     caughtUp: async () => {
       known.clear();

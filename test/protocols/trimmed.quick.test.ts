@@ -76,6 +76,8 @@ function trimmed(streams: Streams): Streams {
     isDeleted: (id) => streams.isDeleted(id),
     defaults: streams.defaults,
     paused: new Map(),
+    stamps: streams.stamps,
+    has: (name, streamId) => streams.has(name, streamId),
     quotas: streams.quotas,
     caughtUp: () => streams.caughtUp(),
     listable: () => streams.listable(),

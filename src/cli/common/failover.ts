@@ -3,10 +3,9 @@
  * a node that isn't ready is a finding.
  * @module
  */
-import type { DescMethod } from "@bufbuild/protobuf";
-import { MethodOptions_IdempotencyLevel } from "@bufbuild/protobuf/wkt";
+
 import { toRequestError } from "../../client/index.ts";
-import { ArchiveService } from "../../wire/gen/tailrace/v1/archive_pb.ts";
+import { may, type Try, Way } from "../../client/transport/repeats.ts";
 import { type CommandClient, closingAfter, NodeTransports, servicesOver } from "./connection.ts";
 import type { Addresses } from "./options.ts";
 
@@ -25,13 +24,14 @@ export class Failover {
   async withClient<T>(call: (client: CommandClient) => Promise<T>): Promise<T> {
     const transports = new NodeTransports();
     const client = servicesOver({
-      unary: (method, ...rest) => this.#send(method, (address) => transports.to(address).unary(method, ...rest)),
+      unary: (method, ...rest) =>
+        this.#send({ method: method.name, input: rest[3] }, (address) => transports.to(address).unary(method, ...rest)),
       stream: (...request) => transports.to(this.address).stream(...request),
     });
     return await closingAfter({ client, close: () => transports.close() }, call);
   }
 
-  async #send<T>(method: DescMethod, send: (address: string) => Promise<T>): Promise<T> {
+  async #send<T>(call: Try, send: (address: string) => Promise<T>): Promise<T> {
     let firstError: unknown;
     for (const address of new Set([this.address, ...this.#addresses])) {
       try {
@@ -41,17 +41,10 @@ export class Failover {
       } catch (error) {
         const { kind } = toRequestError(error);
         if (kind === "refused") this.address = address;
-        if (kind !== "unreachable" && !(kind === "lost" && isRepeatable(method))) throw error;
+        if (kind !== "unreachable" && !(kind === "lost" && may(Way.repeat, call))) throw error;
         firstError ??= error;
       }
     }
     throw firstError;
   }
-}
-
-function isRepeatable(method: DescMethod): boolean {
-  return (
-    method.idempotency === MethodOptions_IdempotencyLevel.NO_SIDE_EFFECTS ||
-    method === ArchiveService.method.listStrandedObjects
-  );
 }

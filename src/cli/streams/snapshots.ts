@@ -2,6 +2,7 @@
  * `tailrace snapshots`: get and set.
  * @module
  */
+
 import { isUtf8 } from "node:buffer";
 import * as fs from "node:fs/promises";
 import { isatty } from "node:tty";
@@ -11,6 +12,7 @@ import { formatBytes, hex } from "../../base/units.ts";
 import { toRequestError } from "../../client/common/errors.ts";
 import { whenAdmitted } from "../../client/common/retry.ts";
 import type { NodeClient } from "../../client/index.ts";
+import { byId } from "../../client/transport/guards.ts";
 import { diskFailure } from "../../host/system-errors.ts";
 import type { Snapshot } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { toPosition } from "../../wire/position.ts";
@@ -81,7 +83,11 @@ export async function setSnapshot(name: string, options: SetOptions): Promise<vo
     contentType: options.contentType ?? "",
     value: readValue(options),
   };
-  const response = await call(options, (streams) => streams.setSnapshot(request));
+  const response = await call(options, (streams) =>
+    request.streamId === undefined
+      ? byId((streamId) => streams.setSnapshot(streamId ? { ...request, streamId } : { name, streamId }))
+      : streams.setSnapshot(request),
+  );
   const snapshot = present(response.snapshot, "the response has no snapshot");
   const id = toPosition(response.streamId, "stream_id");
   const previousOffset = toPosition(response.previousOffset, "previous_offset");

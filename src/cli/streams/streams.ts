@@ -10,8 +10,9 @@ import { counted, formatBytes, formatCount, hex } from "../../base/units.ts";
 import { createChecked, ignoresLocalRetention } from "../../client/append/create.ts";
 import { isDeletion, toRequestError } from "../../client/common/errors.ts";
 import { whenAdmitted } from "../../client/common/retry.ts";
-import { fenceStream as fence, type NodeClient } from "../../client/index.ts";
+import { fenceStream as fence } from "../../client/index.ts";
 import { inOrder, orderOf } from "../../client/list.ts";
+import { byId } from "../../client/transport/guards.ts";
 import { systemClock } from "../../host/clock.ts";
 import { closedAs, type GivenCloseReason } from "../../model/close-reason.ts";
 import { closeReasonIn, toCloseReason, unlessDone } from "../../wire/close-reason.ts";
@@ -152,7 +153,9 @@ export async function closeStream(name: string, options: CloseOptions): Promise<
     closeReason: unlessDone(options.reason),
     expectedOffset: expectedOffset === undefined ? undefined : BigInt(expectedOffset),
   };
-  const response = await withCluster(server, ({ streams }) => streams.closeStream(request));
+  const response = await withCluster(server, ({ streams }) =>
+    byId((streamId) => streams.closeStream({ ...request, streamId })),
+  );
   const { streamId, nextOffset, duplicate } = response;
   const closeReason = toCloseReason(response.closeReason);
   if (!duplicate && closeReason !== options.reason) {
@@ -170,7 +173,9 @@ interface TrimOptions extends ClientOptions {
 
 export async function trimStream(name: string, offset: number, options: TrimOptions): Promise<void> {
   const request = { name, logStart: BigInt(offset), dropSnapshot: options.dropSnapshot === true };
-  const { streamId, logStart } = await withCluster(options.server, ({ streams }) => streams.trimStream(request));
+  const { streamId, logStart } = await withCluster(options.server, ({ streams }) =>
+    byId((id) => streams.trimStream({ ...request, streamId: id })),
+  );
   const facts = { name, id: toPosition(streamId, "stream_id"), logStart: toPosition(logStart, "log_start") };
   const why = facts.logStart < offset ? ", because its snapshot needs that record (--drop-snapshot deletes both)" : "";
   await printResult(options, facts, `trimmed ${name} (id ${facts.id}): begins at ${facts.logStart}${why}`);
@@ -180,11 +185,13 @@ export async function trimStream(name: string, offset: number, options: TrimOpti
 export async function deleteStreams(names: readonly string[], options: ClientOptions): Promise<void> {
   await withCluster(options.server, async ({ streams }) => {
     for (const name of names) {
-      const id = options.server.length > 1 ? await currentId(streams, name) : undefined;
-      const { streamId } = await streams.deleteStream({ name, streamId: id }).catch((error: unknown) => {
-        if (id === undefined || !isDeletion(toRequestError(error))) throw error;
-        return { streamId: id };
-      });
+      const { streamId } = await byId((id) =>
+        streams.deleteStream({ name, streamId: id }).catch((error: unknown) => {
+          // An earlier try may have deleted the stream.
+          if (!id || !isDeletion(toRequestError(error))) throw error;
+          return { streamId: id };
+        }),
+      );
       await printResult(options, { name, id: toPosition(streamId, "stream_id") }, `deleted ${name} (id ${streamId})`);
     }
   });
@@ -205,12 +212,6 @@ export async function resumeRetention(patterns: string[], options: ResumeOptions
     ...(remaining > 0 ? [`still paused: ${counted(remaining, "other stream")}`] : []),
   ];
   await printResult(options, { count, streams, remaining, dryRun }, lines.join("\n"));
-}
-
-/** With the id, a deletion is safe to repeat at the next address. Unlike GetStream, a list asks the cluster's leader. */
-async function currentId(client: NodeClient["streams"], name: string): Promise<bigint | undefined> {
-  const page = await client.listStreams({ prefix: name, pageSize: 1 }).catch(() => undefined);
-  return page?.stale ? undefined : page?.streams.find((stream) => stream.name === name)?.id;
 }
 
 /** The node knows that the stream exists, but not its current state. */

@@ -14,6 +14,8 @@ import { text } from "../common/codec.ts";
 import { isDeletion, toRequestError } from "../common/errors.ts";
 import { changeMaxMs, whenAnswered } from "../common/retry.ts";
 import type { PageClient } from "../page-client.ts";
+import { deleteByName } from "../stream.ts";
+import { byId } from "../transport/guards.ts";
 import { admitted, type Hold } from "./admission.ts";
 import { AnswerReader } from "./answer-reader.ts";
 import { ChatError, InvalidRequest, tooLarge } from "./chat-error.ts";
@@ -171,8 +173,7 @@ export class StoredChat {
   }
 
   async delete(name: string): Promise<void> {
-    const { streams } = this.options.tailrace.services;
-    await whenAnswered(() => streams.deleteStream({ name }, { timeoutMs: changeMaxMs })).catch(unlessDeleted);
+    await deleteByName(this.options.tailrace.services, name);
   }
 
   /** Deletes a stream that would otherwise expire. Never rejects. */
@@ -189,7 +190,8 @@ export class StoredChat {
   async close(name: string, reason: GivenCloseReason): Promise<void> {
     const { streams } = this.options.tailrace.services;
     const request = { name, closeReason: fromCloseReason(reason) };
-    await whenAnswered(() => streams.closeStream(request, { timeoutMs: changeMaxMs })).catch(unlessDeleted);
+    const send = (streamId: bigint) => streams.closeStream({ ...request, streamId }, { timeoutMs: changeMaxMs });
+    await byId((streamId) => whenAnswered(() => send(streamId))).catch(unlessDeleted);
   }
 
   /** The read checks the cached position, and the caller's permission. */

@@ -20,7 +20,14 @@ import type { StreamSettingsSchema } from "../../wire/gen/tailrace/v1/stream_pb.
 import { fromPosition, positionLimit } from "../../wire/position.ts";
 import { checkCloseReason } from "../common/arguments.ts";
 import type { TailraceClient } from "../common/client.ts";
-import { marksOf, type ProducerPlace, RequestError, toRequestError, withUnknownOutcome } from "../common/errors.ts";
+import {
+  isDeletion,
+  marksOf,
+  type ProducerPlace,
+  RequestError,
+  toRequestError,
+  withUnknownOutcome,
+} from "../common/errors.ts";
 import { toPosition } from "../common/position.ts";
 import { defaultTriesMax, patientTriesMax, pause, retryDelays, whenAdmitted, whenAnswered } from "../common/retry.ts";
 import { checkApis } from "../common/runtime.ts";
@@ -46,6 +53,14 @@ export interface Producer {
 /** Settings of a stream, as the API has them. */
 export type NewStreamSettings = MessageInitShape<typeof StreamSettingsSchema>;
 
+/**
+ * The stream that a writer has last appended to. A batch that names it can't create the stream again, or reach its
+ * successor, if the network delivers it late.
+ */
+export interface LastStream {
+  streamId?: bigint | undefined;
+}
+
 export interface AppendOptions {
   readonly stream: string;
   /** A serialized `tailrace.v1.Records`. With `close`, it may be empty. */
@@ -66,6 +81,8 @@ export interface AppendOptions {
   readonly settings?: NewStreamSettings | undefined;
   /** Append only if the stream still has this id. */
   readonly streamId?: bigint | undefined;
+  /** Without `streamId`, the batch goes to this stream unless that is gone. It is updated. @internal */
+  readonly last?: LastStream | undefined;
   /** Reject the batch if another node leads the stream; the error has the leader's address. */
   readonly refuseElsewhere?: boolean | undefined;
   /** Maximum number of tries with a producer. Default: 10. Without a producer, only a throttled batch is retried. */
@@ -107,8 +124,9 @@ export async function appendBatch(client: TailraceClient, options: AppendOptions
 }
 
 async function sendBatch(client: TailraceClient, options: AppendOptions): Promise<AppendResponse> {
-  const { stream, payload, producer, expectedOffset, fence, streamId, signal = new AbortController().signal } = options;
-  const { writerSequence, close = false, contextValues } = options;
+  const { stream, payload, producer, expectedOffset, fence, signal = new AbortController().signal } = options;
+  let { streamId } = options;
+  const { writerSequence, close = false, contextValues, last } = options;
   const triesMax = producer === undefined ? 1 : (options.triesMax ?? defaultTriesMax);
   const callOptions = producer === undefined ? { signal } : { signal, timeoutMs: tryMaxMs };
   const request = {
@@ -116,7 +134,6 @@ async function sendBatch(client: TailraceClient, options: AppendOptions): Promis
     batch: payload,
     expectedOffset: expectedOffset === undefined ? undefined : fromPosition(expectedOffset),
     fence,
-    streamId,
     writerSequence,
     close,
     closeReason: unlessDone(options.closeReason),
@@ -129,7 +146,9 @@ async function sendBatch(client: TailraceClient, options: AppendOptions): Promis
   const send = () => {
     const identity = producer && producerMessage(producer, producer.sequence, mayBeStored ? firstTryAtMs : undefined);
     const call = contextValues && !mayBeStored ? { ...callOptions, contextValues } : callOptions;
-    return client.log.append({ ...request, producer: identity }, call);
+    const sendTo = (id: bigint | undefined) =>
+      client.log.append({ ...request, streamId: id, producer: identity }, call);
+    return streamId === undefined && last ? toLastStream(last, sendTo) : sendTo(streamId);
   };
   const delayAfter = retryDelays(triesMax);
   for (;;) {
@@ -140,10 +159,28 @@ async function sendBatch(client: TailraceClient, options: AppendOptions): Promis
       const delayMs = delayAfter(failure);
       if (!failure.isWorthATry || delayMs === undefined) throw mayBeStored ? withUnknownOutcome(failure) : failure;
       mayBeStored ||= !failure.nothingWritten;
+      // A close stays with the stream that it has found by the name.
+      if (close && !last?.streamId) streamId ??= marksOf(failure).streamId;
       const paused = pause(delayMs, signal);
       await (mayBeStored ? paused : (options.whileUnstored?.(paused, failure) ?? paused));
     }
   }
+}
+
+/** Sends an append to the last stream, or by its name if that stream is gone. */
+export async function toLastStream(
+  last: LastStream,
+  send: (streamId: bigint | undefined) => Promise<AppendResponse>,
+): Promise<AppendResponse> {
+  const { streamId } = last;
+  const response = await send(streamId).catch((error) => {
+    const failure = toRequestError(error);
+    if (!streamId || !isDeletion(failure) || !failure.nothingWritten) throw error;
+    last.streamId = undefined;
+    return send(undefined);
+  });
+  last.streamId = response.streamId || undefined;
+  return response;
 }
 
 /** @throws {TypeError} */
@@ -165,7 +202,7 @@ export interface Numbering extends Fenced {
   readonly signal?: AbortSignal | undefined;
 }
 
-interface NumberedBatch extends Numbering, Pick<AppendOptions, "settings"> {
+interface NumberedBatch extends Numbering, Pick<AppendOptions, "settings" | "last"> {
   readonly stream: string;
   readonly payload: Uint8Array;
   readonly records: number;
@@ -173,7 +210,7 @@ interface NumberedBatch extends Numbering, Pick<AppendOptions, "settings"> {
 
 /** Appends a batch that an earlier run of the program may have stored. @throws {RequestError} */
 export async function appendNumbered(client: TailraceClient, batch: NumberedBatch): Promise<AppendResponse> {
-  const { stream, payload, sequence, close, settings, signal } = batch;
+  const { stream, payload, sequence, close, settings, signal, last } = batch;
   // Reject an empty name. Programs that take the name from an unset variable would all share one producer, and their
   // appends would be dropped as duplicates.
   if (typeof batch.producer !== "string" || batch.producer === "")
@@ -189,6 +226,7 @@ export async function appendNumbered(client: TailraceClient, batch: NumberedBatc
       close,
       closeReason: batch.closeReason,
       settings,
+      last,
       fence: fenceOf(batch),
       signal,
       triesMax: patientTriesMax,
@@ -281,7 +319,7 @@ function atAnyNode<T>(request: () => Promise<T>, triesLeft = defaultTriesMax): P
 }
 
 /**
- * Takes over a stream: from now on appends without this token are rejected. Safe to repeat.
+ * Takes over a stream: from now on appends without this token are rejected.
  * @param token At most 64 bytes. An empty token clears the fence, so that appends without a token are accepted again.
  * @returns the stream's id, and the offset at which the fence begins.
  * @throws {RequestError}

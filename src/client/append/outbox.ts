@@ -17,7 +17,7 @@ import { toPosition } from "../common/position.ts";
 import { patientTriesMax } from "../common/retry.ts";
 import { isWorkerd, nextPoll, PendingWork, SharedAbort, SharedWork } from "../common/sharing.ts";
 import type { Tokens } from "../transport/tokens.ts";
-import type { NewStreamSettings } from "./append.ts";
+import type { LastStream, NewStreamSettings } from "./append.ts";
 import { appendBatch } from "./append.ts";
 import type { AppendBatch } from "./appender.ts";
 import type { AppendQueue, sendPipelined } from "./pipelined-sender.ts";
@@ -77,7 +77,7 @@ export interface OutboxOptions {
   readonly pipeline: PipelinedSender | undefined;
 }
 
-export class Outbox {
+export class Outbox implements LastStream {
   readonly #options: OutboxOptions;
   readonly #waiting: Waiting[] = [];
   /** Appends that are neither settled nor aborted. */
@@ -108,6 +108,7 @@ export class Outbox {
   #encoding: SharedWork | undefined;
   /** The pending `append` calls, including those whose values are being encoded. */
   readonly calls = new PendingWork();
+  streamId: bigint | undefined;
 
   constructor(options: OutboxOptions) {
     this.#options = options;
@@ -326,7 +327,7 @@ export class Outbox {
       stream,
       producer: { ...producer },
       settings: this.#waiting[0]?.settings,
-      streamId: this.#waiting[0]?.streamId,
+      streamId: this.#waiting[0]?.streamId ?? this.streamId,
       triesMax: patientTriesMax,
       // Without a token, assume that the credential is renewable: the transport may reload a client certificate.
       renewsCredential: () => tokens?.for({ stream }).isRenewable ?? true,
@@ -361,7 +362,7 @@ export class Outbox {
       if (send !== this.#sends) throw why;
     };
     const request = { ...appends[0], stream, payload, sentAtMs, signal, whileUnstored, triesMax: patientTriesMax };
-    const store = () => appendBatch(client, { ...request, producer: { ...producer } });
+    const store = () => appendBatch(client, { ...request, last: this, producer: { ...producer } });
     try {
       const response = await store().catch((error: unknown) => {
         if (send !== this.#sends || !isForgotten(error)) throw error;
@@ -396,6 +397,7 @@ export class Outbox {
 
   #stored(batch: readonly Waiting[], producer: PooledProducer, response: AppendResponse): void {
     producer.sequence += 1;
+    this.streamId = response.streamId;
     this.#settle(batch, ({ records, resolve, reject }, before) => {
       try {
         resolve(rangeOf(response, before, records));

@@ -274,6 +274,10 @@ interface Marks {
   isNodeUp?: boolean;
   /** The node is down, and a retry would go to another one. */
   hasFallback?: boolean;
+  /** The call may have taken effect, and must not be repeated. */
+  isFinal?: boolean;
+  /** The stream that the call has named, perhaps only after it had asked for the id. */
+  streamId?: bigint | undefined;
   firstContact?: FirstContact;
 }
 

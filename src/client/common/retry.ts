@@ -72,7 +72,10 @@ export function retryDelays(triesMax: number, awaitsStart = false): (failure: Re
   };
 }
 
-/** Retries an idempotent request while the connection fails or nodes aren't ready. @throws {RequestError} */
+/**
+ * Retries a request while the connection fails or nodes aren't ready, as far as `transport/repeats.ts` allows it.
+ * @throws {RequestError}
+ */
 export async function whenAnswered<T>(
   request: () => Promise<T>,
   signal?: AbortSignal,
@@ -86,7 +89,7 @@ export async function whenAnswered<T>(
       const failure = toRequestError(error, signal);
       const delayMs = delayAfter(failure);
       const canWait = awaitsStart ? mayBeStarting(failure) : failure.isPassing;
-      if (!canWait || delayMs === undefined || isTokenFailure(failure)) throw failure;
+      if (!canWait || delayMs === undefined || isTokenFailure(failure) || marksOf(failure).isFinal) throw failure;
       await pause(delayMs, signal);
     }
   }

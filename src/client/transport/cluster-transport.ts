@@ -6,13 +6,14 @@
  * - A client that may not list the nodes, or that writes much, gives each stream a *home* by a hash of its name. A new
  *   stream is led where it is created, so leaders are spread, and other clients find them without asking.
  * - A client reads its own appends, whichever node answers.
- * - A call is retried only if it is idempotent, if it never reached a node, or if it is an append that stored nothing.
+ * - A call is retried only if `repeats.ts` allows it, if it never reached a node, or if it is an append that stored nothing.
  * - Calls leave a node that says that it is stale, or that is silent (see `silent-nodes.ts`), unless there is no better one.
  * - An idle client stops discovery and checks, so it doesn't keep its process alive.
  * - In Cloudflare Workers, no work outlives a request (see `sharing.ts`). There, a call starts one round of discovery when
  *   that is due, and any round or check may be dropped midway.
  * @module
  */
+
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { Code, type Transport } from "@connectrpc/connect";
 import { RecentValues } from "../../base/recent-values.ts";
@@ -38,6 +39,7 @@ import {
 import { pause, stallMinMs, unref } from "../common/retry.ts";
 import { isWorkerd, type SharedAbort } from "../common/sharing.ts";
 import { nodeForKey, type PickedCall, type Picker, type ReachableNode } from "./picker.ts";
+import { may, type Try, Way } from "./repeats.ts";
 import { checkMaxMs, type FoundNode, identityAt, isPage, type Resolver } from "./resolver.ts";
 import { SilentNodes, stoppedResponding } from "./silent-nodes.ts";
 
@@ -103,9 +105,6 @@ const usualCopies = 3;
 
 /** The calls that follow a stream's appends to its home, so that they see each other's effects. */
 const homeMethods = /^((Create|Get|Update|Trim|Close|Delete)Stream|KeepAlive|SetSnapshot|Fence)$/;
-/** The calls besides reads of records that may take effect twice. */
-const idempotentMethods =
-  /^(Get|List|Check|Pause|Resume|(Create|Fork|Trim|Close)Stream|Set(Snapshot|Cursor|Defaults|Quota)|(Add|Remove)Voter)/;
 
 /** An address, and the state of the node at that address. */
 class Node implements ReachableNode {
@@ -241,7 +240,7 @@ export class ClusterTransport implements Transport {
     if (!isIdle && (this.#calls++ > 0 || this.#options.picker === "configured")) this.#maintain();
     let staleness: RequestError | undefined;
     const route = (request: typeof input, onTry?: (node: Node, abort: () => void) => void) =>
-      this.#send(method.name, request, signal, async (node, message) => {
+      this.#send({ method: method.name, input: request, header }, signal, async (node, message) => {
         const call = this.#enter(node, signal, isIdle);
         let dropped: RequestError | undefined;
         onTry?.(node, () => {
@@ -261,7 +260,7 @@ export class ClusterTransport implements Transport {
           call.leave();
         }
       });
-    const send = () => this.#silent?.unary(method.name, input, route) ?? route(input);
+    const send = () => this.#silent?.unary({ method: method.name, input, header }, route) ?? route(input);
     const response = await send();
     if (staleness === undefined) return response;
     // Only reads can be stale, so the call is safe to repeat.
@@ -297,7 +296,10 @@ export class ClusterTransport implements Transport {
     const first = requests.next();
     if (method.methodKind === "server_streaming") {
       const { done, value } = await first;
-      if (!done) return await this.#send(method.name, value, signal, (node, sent) => open(node, once(sent), sent));
+      if (!done)
+        return await this.#send({ method: method.name, input: value }, signal, (node, sent) =>
+          open(node, once(sent), sent),
+        );
     }
     const named = first.then(({ value }) => callOf(method.name, value ?? {}));
     const known = named.then((call) => {
@@ -317,9 +319,8 @@ export class ClusterTransport implements Transport {
   }
 
   /** Sends a call, and retries it on other nodes while that is safe. */
-  async #send<Message, T>(
-    method: string,
-    input: Message,
+  async #send<Message extends object, T>(
+    { method, input, header }: Try & { readonly input: Message },
     signal: AbortSignal | undefined,
     send: (node: Node, input: Message) => Promise<T>,
   ): Promise<T> {
@@ -381,7 +382,7 @@ export class ClusterTransport implements Transport {
         const isRead = call?.kind === "read";
         // A read that timed out is retried on one other node only.
         const isInTime = failure.code !== Code.DeadlineExceeded || tried.size === 1;
-        const isLost = failure.kind === "lost" && !call && isIdempotent(method, input);
+        const isLost = failure.kind === "lost" && !call && may(Way.repeat, { method, input, header });
         if (isLost) lost = error;
         const isRepeatable =
           failure.kind === "unreachable" || (isRead || isLost ? isInTime : call && failure.nothingWritten);
@@ -715,13 +716,6 @@ function callOf(method: string, input: unknown): Omit<PickedCall, "leader"> | un
 function streamOf(input: unknown): string {
   const { name, stream, streams } = input as { name?: string; stream?: string; streams?: { stream?: string }[] };
   return stream ?? name ?? streams?.[0]?.stream ?? "";
-}
-
-function isIdempotent(method: string, input: unknown): boolean {
-  // Without its id, a second deletion could hit a stream that was created in between.
-  return method === "DeleteStream"
-    ? Boolean((input as { streamId?: bigint }).streamId)
-    : idempotentMethods.test(method);
 }
 
 /** Whether a read specifies its own freshness, or continues an earlier read. */

@@ -94,6 +94,7 @@ export function createFetchTransport({ baseUrl, tokens, post = postByFetch }: Fe
       address: base,
       method: method.name,
       input,
+      header: call.header,
       bytes: "length" in call.body ? call.body.length : 0,
       signal: call.signal,
       send: (signal, ageMs) =>

@@ -7,12 +7,14 @@
  * - Time is counted in ticks, so a stall of this process is no silence.
  * @module
  */
+
 import { Code, ConnectError } from "@connectrpc/connect";
 import { ClusterContact } from "../../wire/gen/tailrace/v1/access_pb.ts";
 import type { AppendRequest, TailResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import type { NodeClient } from "../common/client.ts";
 import { toRequestError } from "../common/errors.ts";
 import { pause, progressListeners, unref } from "../common/retry.ts";
+import { may, type Try, Way } from "./repeats.ts";
 import { afterCopy, aged, isWorthIgnoring } from "./stale-connections.ts";
 
 const tickMs = 250;
@@ -44,9 +46,6 @@ const heartbeatMs = 5_500;
 const busyMinBatches = 10;
 /** After this many inquiries without a batch in between, a tail counts as idle. Its writer may be running a tool. */
 const quietInquiriesMax = 3;
-
-/** The calls besides a producer's appends that may run twice at once, and mean the same on each node. */
-const movable = /^(Read|Get(Stream|Snapshot|QuotaUsage)|ListStreams|KeepAlive|(Create|Close)Stream)$/;
 
 interface ProbedNode {
   readonly url: string;
@@ -100,12 +99,12 @@ export class SilentNodes<Node extends ProbedNode> {
    * @param send Must report each node that it tries, with a function that ends the try for good.
    */
   unary<Input extends object, T>(
-    method: string,
-    input: Input,
+    call: Try & { readonly input: Input },
     send: (input: Input, onTry?: (node: Node, abort: () => void) => void) => Promise<T>,
   ): Promise<T> {
+    const { method, input } = call;
     const { producer, routing, batch, waitMs = 0 }: Request = input;
-    if (routing || !(method === "Append" ? producer : movable.test(method))) return send(input);
+    if (routing || !may(Way.move, call)) return send(input);
     const sentAtMs = Date.now();
     const dueMs = waitMs + Math.floor((batch?.length ?? 0) / uploadBytesPerTick) * tickMs;
     /** By the number of the try. */

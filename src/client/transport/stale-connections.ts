@@ -7,6 +7,7 @@
  * - If no probe is answered, the call fails.
  * @module
  */
+
 import { Code, ConnectError } from "@connectrpc/connect";
 import { RecentValues } from "../../base/recent-values.ts";
 import type { AppendRequest } from "../../wire/gen/tailrace/v1/log_pb.ts";
@@ -20,6 +21,7 @@ import {
 } from "../common/errors.ts";
 import { silenceMaxMs, stallMinMs } from "../common/retry.ts";
 import { isWorkerd } from "../common/sharing.ts";
+import { may, type Try, Way } from "./repeats.ts";
 import { isPage } from "./resolver.ts";
 import { countFreezes } from "./thaw.ts";
 
@@ -39,10 +41,6 @@ const probeMaxMs = 1_000;
 const patientProbeEvery = 8;
 const addressesMax = 100;
 
-/** These calls have the same effect however often they are sent. */
-const repeatable =
-  /^(Read|Tail|Watch|Get|List|KeepAlive|CommitCursor|Acknowledge|ExtendLease|SetSnapshot|(Create|Close|Trim|Fork)Stream)/;
-
 /** The connections to an address. It has no promises or timers, which the requests of a Worker can't share. */
 interface Pool {
   /** The count of freezes when the last answered call began, or -1 after a silent call. */
@@ -54,9 +52,8 @@ interface Pool {
 /** All clients of a process share these, as they share the connections. */
 const pools = new RecentValues<Pool>(addressesMax);
 
-export interface WatchedCall<T> {
+export interface WatchedCall<T> extends Try {
   readonly address: string;
-  readonly method: string;
   readonly input: { readonly producer?: object; readonly waitMs?: number };
   readonly bytes: number;
   readonly signal: AbortSignal;
@@ -76,7 +73,7 @@ export function pastStaleConnections<T>(call: WatchedCall<T>): Promise<T> {
   const freezes = isPage() || isWorkerd ? 0 : countFreezes();
   const pool = pools.get(address) ?? { freezes, probedAtMs: 0, answeredProbes: 0 };
   pools.set(address, pool);
-  const isRepeatable = producer !== undefined || repeatable.test(method);
+  const isRepeatable = may(Way.race, call);
   const sentAtMs = Date.now();
   const isSuspect = pool.freezes < freezes;
   const usualMs = Math.max(overdueMs, waitMs + pollMarginMs);

@@ -148,6 +148,7 @@ export function routeContext(
     isAlive,
     onMembers,
     leaders: new Map(),
+    stamps: new Map(),
   };
 }
 

@@ -13,7 +13,7 @@ import type { Stream } from "../../stream/types.ts";
 import { optionalPosition } from "../../wire/position.ts";
 import { noCredential } from "./auth/caller-errors.ts";
 import type { Call } from "./call/call.ts";
-import { type ApiContext, openCluster } from "./context.ts";
+import { type ApiContext, openCluster, openStreams } from "./context.ts";
 import type { Needs, Operation } from "./operation.ts";
 import { shownError } from "./shown-error.ts";
 import { withStream } from "./stream-by-name.ts";
@@ -161,11 +161,14 @@ function runGated(api: ApiContext, operation: Declared, name: string, request: u
 function runRouted(api: ApiContext, operation: Declared, name: string, request: unknown, call: Call): unknown {
   if (operation.at === undefined) return operation.run(api, request, call);
   assert(operation.at === "leader", "only an operation on a subscription runs at the sender");
-  const { verb, repeats, confirms } = operation;
+  const { verb, repeats, confirms, replaces } = operation;
   const message = request as Message & { readonly streamId?: bigint };
   const streamId = optionalPosition(message.streamId, "stream_id");
   operation.check(request);
-  const here = (stream: Stream) => operation.run(stream, request);
+  const here = async (stream: Stream) => {
+    if (replaces !== undefined) openStreams(api).stamps.replace(call.stamp, stream, `${name} ${replaces}`);
+    return await operation.run(stream, request);
+  };
   const there = forwarded(present(operation.method, "only an RPC can be forwarded"), message);
   return withStream(api, { name, streamId }, call, async (stream) => {
     const response = await call.race(stream.atLeader<unknown>({ verb, here, there, repeats }));

@@ -45,6 +45,8 @@ export interface RunsAtLeader<I, O> {
   readonly confirms?: true;
   /** Validates the request before it is routed. */
   check(request: I): void;
+  /** Names the state that the request replaces, if a stamp guards it: see `Stamps`. */
+  readonly replaces?: string;
   run(stream: Stream, request: I): Promise<O>;
   /** The response for a caller who may change the stream, but not view it. */
   withoutView?(response: O, request: I): O;

@@ -9,8 +9,9 @@ import { codeToString } from "@connectrpc/connect/protocol-connect";
 import type { Caller } from "../../access/caller.ts";
 import { assert } from "../../base/assert.ts";
 import { checkStreamName } from "../../model/stream-name.ts";
-import type { ErrorMapper } from "../../protocol/errors.ts";
+import { detailOf, type ErrorMapper } from "../../protocol/errors.ts";
 import { forwardedCallerHeader, forwardedIdHeader } from "../../protocol/forwarded-headers.ts";
+import { Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { noCredential } from "./auth/caller-errors.ts";
 import { type Arrival, isPlainlyAnonymous } from "./auth/callers.ts";
 import { runAuthorized } from "./authorized-run.ts";
@@ -274,10 +275,20 @@ export class Pipeline {
     const isTimed = durationMs !== undefined && !endpoint.isStream && !endpoint.isQuiet;
     // A node forwards observing calls only to collect reports. They would show an idle cluster as busy.
     const isCounted = call.routing !== "forwarded" || permissionOf(endpoint.needs) !== "observe";
-    if (isCounted) this.#api.metrics.called(call.rpc, protocol, code, isTimed ? durationMs / 1000 : undefined);
+    const isPrelude = failure !== undefined && onlyPrepares(call, failure);
+    if (isCounted && !isPrelude)
+      this.#api.metrics.called(call.rpc, protocol, code, isTimed ? durationMs / 1000 : undefined);
     this.#reports.ended(call, { protocol, code, failure, durationMs: durationMs ?? 0 });
-    if (endpoint.isChange || failure !== undefined) this.#api.audit.ended(endpoint, call, code, failure);
+    if (!isPrelude && (endpoint.isChange || failure !== undefined))
+      this.#api.audit.ended(endpoint, call, code, failure);
   }
+}
+
+/** Whether a rejection only hands out the stamp or the id for the next try, which is counted and audited in its place. */
+function onlyPrepares(call: Call, failure: ConnectError): boolean {
+  if (!call.asksForId && call.stamp === undefined) return false;
+  const reason = detailOf(failure)?.reason;
+  return reason === Reason.STALE_STAMP || (call.asksForId && reason === Reason.STREAM_REPLACED);
 }
 
 function isSmall(channel: Arrival): boolean {

@@ -5,11 +5,16 @@
  * (`tail.ts`, `read.ts`).
  * @module
  */
+import { settlesWithin } from "../../base/sleep.ts";
 import { TailraceError } from "../../model/errors.ts";
+import { unknownStreamId } from "../../model/stamp.ts";
 import type { ServedStream } from "../../routing/served-stream.ts";
 import type { Streams } from "../../stream/types.ts";
 import type { Call } from "./call/call.ts";
 import { type ApiContext, openStreams } from "./context.ts";
+
+/** After this wait for the catalogue's leader, a call that asks for an id gets the one that this node knows. */
+const catchUpMaxMs = 500;
 
 /**
  * Runs `work` on the named stream. If that stream was deleted and the work had no effect, retries with the new stream
@@ -21,13 +26,28 @@ export async function withStream<T>(
   call: Call,
   work: (stream: ServedStream) => Promise<T>,
 ): Promise<T> {
-  const stream = await call.race(openStreams(api).find(name, streamId, call));
+  const stream = await call.race(findStream(api, name, streamId, call));
   try {
     return await work(stream);
   } catch (error) {
     if (streamId !== undefined) throw error;
     return await work(await findSuccessor(api, stream, error, call));
   }
+}
+
+/** Like `Streams.find`. A call that asks for the id of a known stream is answered without the catalogue's leader too. */
+export function findStream(
+  api: ApiContext,
+  name: string,
+  streamId: number | undefined,
+  call: Call,
+): Promise<ServedStream> {
+  const streams = openStreams(api);
+  call.asksForId = streamId === unknownStreamId;
+  if (!call.asksForId || !streams.has(name)) return streams.find(name, streamId, call);
+  const caughtUp = streams.caughtUp(call, name).catch(() => {});
+  const waitMs = streams.isStale?.() ? 0 : catchUpMaxMs;
+  return settlesWithin(api.clock, caughtUp, waitMs).then(() => streams.get(name, streamId, call));
 }
 
 /**

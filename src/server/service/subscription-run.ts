@@ -13,6 +13,7 @@ import { moveFailed } from "../../push/courier.ts";
 import type { Sender } from "../../push/sender.ts";
 import type { Subscription } from "../../push/subscriptions.ts";
 import { type ForwardedRequest, forwardedUnchanged, type ServedStream } from "../../routing/served-stream.ts";
+import type { Stream } from "../../stream/types.ts";
 import type { Subscription as SubscriptionMessage } from "../../wire/gen/tailrace/v1/push_pb.ts";
 import type { Call } from "./call/call.ts";
 import { type ApiContext, openStreams } from "./context.ts";
@@ -93,7 +94,7 @@ export async function runOnSubscription(
   if (mayCreate && call.routing !== "forwarded") await operation.prepare?.(api, request, call);
   const log = mayCreate ? await call.race(openStreams(api).cursors(call)) : await findSendersLog(api, call);
   if (log === undefined) return await missing();
-  return await atSender(api, log, call, { ...operation, request }, async (sender) => {
+  return await atSender(api, log, call, { ...operation, request }, async (sender, consumers) => {
     const known = sender.find(name);
     if (known === undefined && !mayCreate) return await missing();
     permit(known?.streams ?? streams);
@@ -103,6 +104,7 @@ export async function runOnSubscription(
         (latest) => {
           if (latest === undefined && !mayCreate && operation.ifMissing === undefined) throw subscriptionNotFound(what);
           if (latest !== undefined || mayCreate) permit(latest?.streams ?? streams);
+          openStreams(api).stamps.replace(call.stamp, consumers, `subscription ${name}`);
           return apply(latest);
         },
         options,
@@ -141,10 +143,10 @@ export function atSender<O>(
   log: ServedStream,
   call: Call,
   { method, request, repeats, isChange = false }: SenderRequest,
-  serve: (sender: Sender) => Promise<O>,
+  serve: (sender: Sender, consumers: Stream) => Promise<O>,
 ): Promise<O> {
   const there = forwardedUnchanged(method, request) as ForwardedRequest<O>;
-  const here = async () => await serve(await api.push.sender());
+  const here = async (consumers: Stream) => await serve(await api.push.sender(), consumers);
   const verb = "access the subscriptions in stream";
   return call.race(log.atLeader({ verb, here, there, repeats, isRead: repeats, isChange }));
 }

@@ -2,9 +2,11 @@
  * The simulator of the whole node. It replaces globals while a seed runs, so it needs a process of its own.
  * @module
  */
+
 import { readdirSync } from "node:fs";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { forgetProducers } from "../../client/append/producer-pool.ts";
+import { forgetStamps } from "../../client/transport/guards.ts";
 import { countFreezes } from "../../client/transport/thaw.ts";
 import { numbersTo } from "../number-ranges.ts";
 import { withoutParts } from "../shrink.ts";
@@ -73,6 +75,7 @@ export async function simulate(world: World, work: () => Promise<void>): Promise
     setImmediate(() => {
       const restore = patchGlobals(world);
       forgetProducers();
+      forgetStamps();
       // The client starts this timer only in the first run.
       setInterval(countFreezes, 500);
       world.run(work);

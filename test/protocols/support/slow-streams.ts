@@ -60,6 +60,8 @@ export function gated(streams: Streams): { streams: Streams; gate: Gate } {
       isDeleted: (id) => streams.isDeleted(id),
       defaults: streams.defaults,
       paused: new Map(),
+      stamps: streams.stamps,
+      has: (name, streamId) => streams.has(name, streamId),
       quotas: streams.quotas,
       caughtUp: () => streams.caughtUp(),
       listable: () => streams.listable(),

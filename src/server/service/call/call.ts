@@ -6,6 +6,7 @@ import { parseTraceparent } from "../../../base/traceparent.ts";
 import type { Clock, Timer } from "../../../host/clock.ts";
 import type { Turns, TurnTaker } from "../../../http/turns.ts";
 import { CallEndedError } from "../../../model/errors.ts";
+import { stampHeader } from "../../../model/stamp.ts";
 import type { Span, TracedRequest } from "../../../model/trace.ts";
 import { type Lane, laneOf } from "../../../model/turn-lane.ts";
 import type { HeldBody } from "../../../protocol/body-memory.ts";
@@ -63,6 +64,8 @@ export class Call<C extends Channel = Channel> implements Requester, TurnTaker {
   onNewRights: (() => void) | undefined;
   /** Whether the call waited for its first turn with its whole request. Otherwise it takes one before it decodes. */
   hadTurn = false;
+  /** Whether the request has `unknownStreamId`. */
+  asksForId = false;
   isUser = false;
   usesStreams = false;
   isFinishing = false;
@@ -155,6 +158,10 @@ export class Call<C extends Channel = Channel> implements Requester, TurnTaker {
     const { channel } = this;
     if (!channel.isForwarded) return {};
     return { writerAt: channel.header(writerAtHeader), unlessForks: channel.header(unlessForksHeader) !== undefined };
+  }
+
+  get stamp(): string | undefined {
+    return this.channel.header(stampHeader);
   }
 
   get subject(): string | undefined {

@@ -1,4 +1,5 @@
 import { mediaTypeOf } from "../../../model/content-type.ts";
+import { unknownStreamId } from "../../../model/stamp.ts";
 import { laneOf } from "../../../model/turn-lane.ts";
 import { appendAtLeader, withClientField } from "../../../routing/append-messages.ts";
 import type { AppendResult, Stream } from "../../../stream/types.ts";
@@ -24,7 +25,7 @@ type Appended = AppendResult | Uint8Array;
 
 /** Appends one batch, and resolves with a serialized AppendResponse. `call.fate` is the outcome of a failure. */
 export async function append(api: ApiContext, given: AppendCommand, call: Call): Promise<Uint8Array> {
-  const command = withOwnProducer(api, given.stream, given, call);
+  const command = withOwnProducer(api, given.stream, withoutLateClose(given, call), call);
   const { payload, streamId, mediaType } = command;
   const { span } = call;
   const options = span ? { ...command.options, trace: span } : command.options;
@@ -67,6 +68,15 @@ export async function append(api: ApiContext, given: AppendCommand, call: Call):
       api.appendTimes.ended(name, startMs);
     }
   }
+}
+
+/**
+ * A close that has a stamp but no id may end only a stream that it creates itself. If the stream exists, the caller gets
+ * its id, and sends the request again.
+ */
+function withoutLateClose(command: AppendCommand, call: Call): AppendCommand {
+  const isUnnamed = command.options.close && command.streamId === undefined && call.stamp !== undefined;
+  return isUnnamed ? { ...command, streamId: unknownStreamId } : command;
 }
 
 /** Each replica receives, hashes and writes a batch. */

@@ -70,6 +70,12 @@ export function ownerOf({ permissions }: ApiContext, { caller, subject }: Call):
 
 const owners = new WeakMap<Caller, bigint>();
 
+/** What a request about a cursor or group depends on, for `Stamps`: that consumer, and the name of its stream. */
+export function subjectsOf(request: StreamNamed & ({ cursor: string } | { group: string })): [string, string] {
+  const consumer = "cursor" in request ? `cursor ${request.cursor}` : `group ${request.group}`;
+  return [`${request.stream} ${consumer}`, request.stream];
+}
+
 /** How the leader of `_consumers` serves a request. */
 export interface ConsumerRequest<T> {
   readonly here: (log: Stream) => Promise<T>;

@@ -23,7 +23,7 @@ import {
 import { fromPosition, toPosition } from "../../../wire/position.ts";
 import { fromMicros } from "../../../wire/timestamp.ts";
 import type { Call } from "../call/call.ts";
-import type { ApiContext } from "../context.ts";
+import { type ApiContext, openStreams } from "../context.ts";
 import { previousDigestOf, shortDigestBytes } from "../history.ts";
 import {
   addLag,
@@ -34,6 +34,7 @@ import {
   listConsumers,
   offsetToStore,
   ownerOf,
+  subjectsOf,
   withNamedStream,
 } from "./consumer-requests.ts";
 
@@ -46,6 +47,7 @@ export async function commitCursor(
 ): Promise<CommitCursorResponse> {
   return await move(api, request, call, (moved) =>
     consumerRequest(method.commitCursor, request, moved.streamId, async (log) => {
+      openStreams(api).stamps.check(call.stamp, log, ...subjectsOf(request));
       return { cursor: messageOf(await api.cursors.commit(log, moved, false)) };
     }),
   );
@@ -58,6 +60,7 @@ export async function setCursor(api: ApiContext, request: SetCursorRequest, call
       { ...request, offset: fromPosition(moved.offset) },
       moved.streamId,
       async (log) => {
+        openStreams(api).stamps.replace(call.stamp, log, ...subjectsOf(request));
         return { cursor: messageOf(await api.cursors.commit(log, moved, true)) };
       },
     );
@@ -108,6 +111,7 @@ export async function deleteCursor(
   checkConsumerName("cursor", request.cursor);
   return await withNamedStream(api, request, call, async ({ id: streamId }) => {
     const deleting = consumerRequest(method.deleteCursor, request, streamId, async (log) => {
+      openStreams(api).stamps.replace(call.stamp, log, ...subjectsOf(request));
       return { deleted: await api.cursors.delete(log, { streamId, name: request.cursor }) };
     });
     return (await atConsumersLeaderIfExists(api, call, deleting)) ?? create(method.deleteCursor.output);

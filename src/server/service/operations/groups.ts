@@ -44,6 +44,7 @@ import {
   listConsumers,
   offsetToStore,
   ownerOf,
+  subjectsOf,
   withNamedStream,
 } from "./consumer-requests.ts";
 import {
@@ -169,7 +170,8 @@ export async function setGroup(api: ApiContext, request: SetGroupRequest, call: 
     // Uses the node's own identity: the lookup may go to another node, and the caller may lack read permission.
     const findLogStart = () => openStreams(api).get(stream.name, stream.id, itself).resolve({ at: "earliest" });
     const setting = consumerRequest(method.setGroup, checked, stream.id, async (log) => {
-      const change = { leaseMs, deadLetterStream, deliveriesMax, nextOffset, startOffset, setter, check };
+      const onChange = () => openStreams(api).stamps.replace(call.stamp, log, ...subjectsOf(request));
+      const change = { leaseMs, deadLetterStream, deliveriesMax, nextOffset, startOffset, setter, check, onChange };
       const group = await api.groups.set(log, name, change, findLogStart);
       return { group: messageOf(api, group, call), groupId: fromPosition(group.id) };
     });
@@ -277,6 +279,7 @@ export async function deleteGroup(
   checkConsumerName("group", request.group);
   return await withNamedStream(api, request, call, async ({ id: streamId }) => {
     const deleting = consumerRequest(method.deleteGroup, request, streamId, async (log) => {
+      openStreams(api).stamps.replace(call.stamp, log, ...subjectsOf(request));
       return { deleted: await api.groups.delete(log, { streamId, name: request.group }) };
     });
     const response = await atConsumersLeaderIfExists(api, call, deleting);

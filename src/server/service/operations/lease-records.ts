@@ -14,8 +14,8 @@ import {
 } from "../../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../../../wire/position.ts";
 import type { Call } from "../call/call.ts";
-import { type ApiContext, openCluster } from "../context.ts";
-import { atConsumersLeader, type ConsumerRequest, ownerOf } from "./consumer-requests.ts";
+import { type ApiContext, openCluster, openStreams } from "../context.ts";
+import { atConsumersLeader, type ConsumerRequest, ownerOf, subjectsOf } from "./consumer-requests.ts";
 import { isRouteStopped } from "./dead-letter-routes.ts";
 import { releaseUnread } from "./groups.ts";
 
@@ -50,12 +50,14 @@ export function leasing(
         bytes: request.bytes,
         dues: request.dueMs.length === request.keys.length ? request.dueMs.map(Number) : undefined,
       };
+      const { stamps } = openStreams(api);
       const granted = await api.groups.lease(log, { ...name, owner: ownerOf(api, call) }, facts, {
         maxRecords: request.maxRecords,
         maxBytes: request.maxBytes,
         leaseMs: request.leaseMs === 0 ? undefined : request.leaseMs,
         receiveId: request.receiveId,
         mustExist: request.mustExist,
+        check: () => stamps.check(call.stamp, log, ...subjectsOf(request)),
         isRouteStopped: (group) => isRouteStopped(api, group),
         useFeature: (feature, action) => openCluster(api).features.use([feature], action),
       });

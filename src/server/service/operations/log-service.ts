@@ -53,6 +53,7 @@ export const logService = {
     verb: "fence stream",
     // A retry could replace a fence that another writer set in between.
     repeats: false,
+    replaces: "fence",
     check: ({ token }) => fenceToken(token, "token"),
     async run(stream, { token }) {
       const nextOffset = await stream.fence(token);

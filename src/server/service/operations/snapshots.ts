@@ -56,6 +56,9 @@ export async function setSnapshot(
         throw error;
       });
     }
+    // The offsets order all other snapshots, so those are never uploaded twice.
+    const stamp = stream.snapshotPointer?.offset === offset ? call.stamp : undefined;
+    openStreams(api).stamps.replace(stamp, stream, `${name} snapshot`);
     const saved = await stream.setSnapshot({ offset, contentType, value });
     return create(SetSnapshotResponseSchema, {
       streamId: fromPosition(stream.id),

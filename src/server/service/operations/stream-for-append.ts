@@ -8,12 +8,14 @@ import { runSteps } from "../../../base/steps.ts";
 import { isJsonType, mediaTypeOf } from "../../../model/content-type.ts";
 import { hasDueTimes } from "../../../model/due-time.ts";
 import { TailraceError } from "../../../model/errors.ts";
+import { unknownStreamId } from "../../../model/stamp.ts";
 import { isSystemName } from "../../../model/stream-name.ts";
 import type { StreamSettings } from "../../../model/stream-settings.ts";
 import { settingsInUse } from "../../../model/stream-settings.ts";
 import { checkValuesAhead } from "../../../model/value-checks.ts";
 import { withDefaults } from "../../../model/with-defaults.ts";
 import { emptyState } from "../../../replica/types.ts";
+import { hasReason } from "../../../routing/rejections.ts";
 import type { ServedStream } from "../../../routing/served-stream.ts";
 import { checkedRecords } from "../../../stream/append-records.ts";
 import type { QuotaBounds } from "../../../stream/quotas/bounds.ts";
@@ -26,6 +28,7 @@ import { featuresOf, featuresOfClose, type GatedFeature, lifecycle } from "../..
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openCluster, openStreams } from "../context.ts";
 import { shownError } from "../shown-error.ts";
+import { findStream } from "../stream-by-name.ts";
 import type { AppendCommand } from "./requests.ts";
 
 /**
@@ -105,15 +108,13 @@ async function findOrCreate(api: ApiContext, command: AppendCommand, call: Call)
   const { stream: name, streamId, settings = {} } = command;
   const streams = openStreams(api);
   if (command.mustExist) return await streams.find(name, streamId, call);
-  if (api.newStreamSettings === undefined || streamId !== undefined || isSystemName(name)) {
-    return await streams.getForAppend(name, streamId, call);
+  const mustBeNew = streamId === unknownStreamId && call.stamp !== undefined;
+  if (api.newStreamSettings === undefined || (streamId !== undefined && !mustBeNew) || isSystemName(name)) {
+    const canAsk = mustBeNew && !isSystemName(name);
+    return await (canAsk ? findStream(api, name, streamId, call) : streams.getForAppend(name, streamId, call));
   }
-  try {
-    const known = streams.get(name, undefined, call);
-    if (!known.isDeleting) return known;
-  } catch (error) {
-    if (!isNotFound(error)) throw error;
-  }
+  const known = streams.has(name) ? streams.get(name, undefined, call) : undefined;
+  if (known && !known.isDeleting) return mustBeNew ? await findStream(api, name, streamId, call) : known;
   const { newStreamSettings, limits } = api;
   const checking = checkAhead(api, command, { settings: withDefaults(streams.defaults, name, settings) }, call);
   if (checking !== undefined) await checking;
@@ -131,14 +132,26 @@ async function findOrCreate(api: ApiContext, command: AppendCommand, call: Call)
   if (rejection === undefined) {
     // The call needs `create` only until the stream exists.
     const at = call.needs.push({ operation: "create", stream: name, checkedAt: api.permissions.changes }) - 1;
-    return await streams.getForAppend(name, undefined, call, settings).finally(() => call.needs.splice(at, 1));
+    const creation = mustBeNew ? createNew(api, command, call) : streams.getForAppend(name, undefined, call, settings);
+    return await creation.finally(() => call.needs.splice(at, 1));
   }
   try {
     // The stream may have been created through another node.
-    return await streams.find(name, undefined, call);
+    return await findStream(api, name, streamId, call);
   } catch (error) {
     throw isNotFound(error) ? rejection : error;
   }
+}
+
+/** @throws {TailraceError} `stream_replaced` with the stream's id, if another request has created it. */
+async function createNew(api: ApiContext, { stream: name, settings = {} }: AppendCommand, call: Call) {
+  try {
+    const { stream, created } = await openStreams(api).create(name, settings, call, { isForWriter: true });
+    if (created) return stream;
+  } catch (error) {
+    if (!hasReason(error, "stream_exists")) throw error;
+  }
+  return await findStream(api, name, unknownStreamId, call);
 }
 
 /** The error for an append whose media type is not that of its stream. */

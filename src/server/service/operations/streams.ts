@@ -7,6 +7,7 @@ import { create, fromBinary } from "@bufbuild/protobuf";
 import { settlesWithin } from "../../../base/sleep.ts";
 import { checkedPrefix } from "../../../catalogue/prefix-defaults.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
+import { unknownStreamId } from "../../../model/stamp.ts";
 import { isSystemName } from "../../../model/stream-name.ts";
 import { builtInSettings, settingsInUse } from "../../../model/stream-settings.ts";
 import { describe, describeWithStaleness, type Preview, streamMessage } from "../../../routing/describe.ts";
@@ -440,6 +441,7 @@ export async function describeAll(
 async function deleteStream(api: ApiContext, request: DeleteStreamRequest, call: Call): Promise<DeleteStreamResponse> {
   const streamId = requestedStreamId(request);
   const streams = openStreams(api);
+  call.asksForId = streamId === unknownStreamId;
   const deletedId = await call.race(streams.delete(request.name, streamId, call));
   const mayView = (name: string) => api.permissions.allows(call, "view", name);
   const forks = streams.forks

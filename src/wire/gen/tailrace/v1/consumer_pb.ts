@@ -1284,7 +1284,7 @@ export const DeleteGroupResponseSchema: GenMessage<DeleteGroupResponse> = /*@__P
 
 /**
  * Stores cursors and groups for consumers. Each belongs to one stream and is deleted with it: a later stream of the
- * same name has none. Every call is safe to repeat.
+ * same name has none. Every call is safe to repeat with a stamp (see REASON_STALE_STAMP).
  *
  * A cursor is a named position. A consumer commits its progress, and resumes from there after a restart.
  *

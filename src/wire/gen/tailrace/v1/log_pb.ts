@@ -1433,7 +1433,8 @@ export const LogService: GenService<{
   /**
    * Sets the stream's fence token, so that a writer can take the stream over. From then on, an append with another
    * token or with none is rejected with FAILED_PRECONDITION (`fenced`) and the current token. Earlier appends are kept.
-   * Returns when the token is durable and committed, with the offset at which the writer continues. Safe to repeat.
+   * Returns when the token is durable and committed, with the offset at which the writer continues. Safe to repeat
+   * with a stamp (see REASON_STALE_STAMP).
    *
    * @generated from rpc tailrace.v1.LogService.Fence
    */

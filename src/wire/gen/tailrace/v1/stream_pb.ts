@@ -2410,7 +2410,7 @@ export const StreamService: GenService<{
   },
   /**
    * Replaces the stream's snapshot: the application's state after the records below an offset. It deletes no records,
-   * and a closed stream accepts it. Safe to repeat.
+   * and a closed stream accepts it. Safe to repeat with `stream_id` and a stamp (see REASON_STALE_STAMP).
    *
    * @generated from rpc tailrace.v1.StreamService.SetSnapshot
    */
@@ -2431,7 +2431,7 @@ export const StreamService: GenService<{
   },
   /**
    * Closes a stream permanently: it keeps its records, and accepts no more. Readers are told when they reach the end.
-   * Safe to repeat. To close a stream together with its last records, set `close` in an AppendRequest.
+   * Safe to repeat with `stream_id`. To close a stream together with its last records, set `close` in an AppendRequest.
    *
    * @generated from rpc tailrace.v1.StreamService.CloseStream
    */

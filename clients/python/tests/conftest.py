@@ -76,13 +76,41 @@ def stream(client):
 
 
 class Proxy:
-    """Forwards to a node, and breaks the connection in place of some responses to appends."""
+    """Forwards to a node, and breaks the connection in place of some responses to appends, or holds requests back."""
 
     def __init__(self, target):
         self.target = httpx.URL(target)
         self.methods = []
         self.loses_every = 0
         self.losses = 0
+        self._holds = None
+        self._held = []
+
+    @contextlib.contextmanager
+    def holding(self, method):
+        """Holds every other request of an RPC, beginning with the first, and breaks its connection."""
+        self._holds, self._held_last = method, False
+        yield
+        self._holds = None
+
+    async def release(self):
+        """Delivers the held requests, and waits for their responses."""
+        assert self._held
+        for request in self._held:
+            reader, writer = await asyncio.open_connection(self.target.host, self.target.port)
+            writer.write(request)
+            assert (await reader.readline()).startswith(b"HTTP/1.1")
+            writer.close()
+
+    async def _is_held(self, data, reader):
+        if not self._holds or f"/{self._holds} HTTP".encode() not in data:
+            return False
+        self._held_last = not self._held_last
+        if self._held_last:
+            head, _, body = data.partition(b"\r\n\r\n")
+            length = int(re.search(rb"(?i)content-length: (\d+)", head)[1])
+            self._held.append(data + await reader.readexactly(length - len(body)))
+        return self._held_last
 
     async def serve(self, reader, writer):
         node_reader, node_writer = await asyncio.open_connection(self.target.host, self.target.port)
@@ -90,7 +118,7 @@ class Proxy:
 
         async def forward():
             nonlocal loses
-            while data := await reader.read(1 << 16):
+            while (data := await reader.read(1 << 16)) and not await self._is_held(data, reader):
                 for method in re.findall(rb"POST /tailrace\S+/(\w+)", data):
                     self.methods.append(method.decode())
                     appends = sum(one.startswith("Append") for one in self.methods)

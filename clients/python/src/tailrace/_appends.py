@@ -12,13 +12,14 @@ from collections.abc import Iterable, Iterator
 
 import httpx
 
-from ._errors import Json
+from ._errors import Json, StreamNotFoundError, TailraceError
 from ._nodes import PATIENCE_S, Nodes
 
 _TICK_S = 0.05
 _JOINED_MAX_APPENDS = 150
 _JOINED_MAX_BYTES = 48 << 10
 _IDLE_PRODUCERS_MAX = 1_000
+_LAST_STREAMS_MAX = 10_000
 
 _Waiting = tuple[Json, "asyncio.Future[Json | None]"]
 
@@ -27,6 +28,7 @@ class Appends:
     def __init__(self, nodes: Nodes) -> None:
         self._nodes = nodes
         self._idle_producers: list[tuple[str, int]] = []
+        self._last_ids: dict[str, str] = {}
         self._tick: asyncio.Future[None] | None = None
         self._open: list[_Waiting] | None = None
         self._open_bytes = 0
@@ -39,6 +41,29 @@ class Appends:
         # After a failure the id is dropped, because its append may still be on its way.
         if len(self._idle_producers) < _IDLE_PRODUCERS_MAX and epoch < 2**31:
             self._idle_producers.append((producer_id, epoch + 1))
+
+    def remember(self, name: str, stream_id: str) -> None:
+        self._last_ids.pop(name, None)
+        self._last_ids[name] = stream_id
+        if len(self._last_ids) > _LAST_STREAMS_MAX:
+            del self._last_ids[next(iter(self._last_ids))]
+
+    async def send(self, request: Json) -> Json:
+        """Names the stream of the last append, unless that is gone. So a late try can't create it again."""
+        name, may_be_stored = request["stream"], False
+        if request["streamId"] is None and (last_id := self._last_ids.get(name)):
+            try:
+                return await self._nodes.call("LogService/Append", request | {"streamId": last_id})
+            except StreamNotFoundError as error:
+                self._last_ids.pop(name, None)
+                may_be_stored = error.may_be_stored
+        try:
+            response = await self._nodes.call("LogService/Append", request)
+        except TailraceError as error:
+            error.may_be_stored |= may_be_stored
+            raise
+        self.remember(name, response["streamId"])
+        return response
 
     async def next_tick(self) -> None:
         loop = asyncio.get_running_loop()

@@ -116,7 +116,7 @@ class Stream:
         conditions = {"expectedOffset": expected_offset, "streamId": stream_id}
         with self._appends.producer() as producer:
             request_once = {**request, **conditions, "producer": {**producer, "sequence": 0}}
-            return int((await self._nodes.call("LogService/Append", request_once))["startOffset"])
+            return int((await self._appends.send(request_once))["startOffset"])
 
     def read(self, start: Start = "earliest", *, follow: bool = False, wait_for_stream: Duration = 0) -> Reader:
         """Iterates over all records that were acknowledged before the call.
@@ -137,7 +137,9 @@ class Stream:
     ) -> StreamInfo:
         """Succeeds too if the stream exists with the same settings. None means the cluster's default, and 0 never."""
         request = {"name": self.name, "settings": settings_of(idle_ttl, writer_timeout, content_type)}
-        return _info_of((await self._nodes.call("StreamService/CreateStream", request))["stream"])
+        stream = (await self._nodes.call("StreamService/CreateStream", request))["stream"]
+        self._appends.remember(self.name, stream["id"])
+        return _info_of(stream)
 
     async def describe(self) -> StreamInfo | None:
         """Returns None if the stream doesn't exist."""

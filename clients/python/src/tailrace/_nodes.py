@@ -1,7 +1,7 @@
 """Calls a cluster by the Connect protocol, with JSON.
 
 All calls go to one node, which forwards them as needed. After a failure, they go to the node that has failed least
-recently. Every call is retried, so it must be safe to repeat.
+recently. Every call is retried, with the guard that `_repeats.py` names for it.
 """
 
 import asyncio
@@ -16,6 +16,7 @@ from typing import Any, TypeVar
 import httpx
 
 from ._errors import AuthenticationError, Json, TailraceError, UnavailableError, error_in
+from ._repeats import GUARDS, NO_STAMP, STAMP_HEADER, STAMP_TRIES_MAX, UNKNOWN_STREAM_ID
 
 Token = str | Callable[[], str | Awaitable[str]]
 Result = TypeVar("Result")
@@ -29,6 +30,10 @@ _FIRST_CONTACT_MAX_S = 2.0
 _BACKOFF_MAX_S = 1.0
 _CONNECTIONS_MAX = 1_000
 _CLOSE_MAX_S = 5.0
+_STAMPS_MAX = 100
+
+_stamps: dict[str, str] = {}
+"""By cluster. All clients of a process share them, so a client for each request needs no further try."""
 
 
 class _NoNodeError(UnavailableError):
@@ -44,6 +49,7 @@ class Nodes:
         self._headers = _headers_with(token) if token is not None and not callable(token) else None
         self._retry_s = retry_s
         self._has_reached = False
+        self._cluster = ",".join(sorted(self._failed_at))
         self._tls = tls or httpx.create_ssl_context()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._is_closed = False
@@ -72,18 +78,36 @@ class Nodes:
 
     async def call(self, method: str, request: Json, *, patience_s: float = PATIENCE_S) -> Json:
         """Retries until a node responds with a result or a permanent error."""
+        if GUARDS[method] == "streamId" and "streamId" not in request:
+            try:
+                return await self._repeat(method, request | {"streamId": UNKNOWN_STREAM_ID}, patience_s)
+            except TailraceError as error:
+                if error.reason != "STREAM_REPLACED":
+                    raise
+                request = request | {"streamId": error.detail["streamId"]}
+        return await self._repeat(method, request, patience_s)
+
+    async def _repeat(self, method: str, request: Json, patience_s: float) -> Json:
         self._bind()
         begin = time.monotonic()
+        stamp = {STAMP_HEADER: _stamps.get(self._cluster, NO_STAMP)} if GUARDS[method] == "stamp" else {}
+        stamp_tries = 1
         causes: dict[str, TailraceError] = {}
         may_be_stored, may_renew, tries = False, callable(self._token), 0
         while True:
             url, headers = self.current, await self.headers()
             wait_s = min(patience_s * 2 ** min(tries // len(self._failed_at), 8), _PATIENCE_MAX_S)
             try:
-                return await self._post(url, method, request, headers, wait_s)
+                return await self._post(url, method, request, headers | stamp, wait_s)
             except TailraceError as error:
                 may_be_stored |= error.may_be_stored
                 error.may_be_stored = may_be_stored
+                if error.reason == "STALE_STAMP" and stamp_tries < STAMP_TRIES_MAX:
+                    if len(_stamps) >= _STAMPS_MAX:
+                        _stamps.clear()
+                    stamp[STAMP_HEADER] = _stamps[self._cluster] = error.detail["stamp"]
+                    stamp_tries += 1
+                    continue
                 if isinstance(error, AuthenticationError) and may_renew:
                     may_renew = False
                     self._headers = None if self._headers is headers else self._headers

@@ -195,6 +195,13 @@ test("a reader outlasts a failure that may pass, reports it, and saves afterward
   await Promise.all([...failures.map(check), giveUp]);
 });
 
+test("a commit is tried once more with a renewed credential", slow, async (t) => {
+  const expired = [nodeError(Code.Unauthenticated, { reason: Reason.UNAUTHENTICATED })];
+  const { client, saved } = await scene(t, ["s"], () => expired.length > 0 && Promise.reject(expired.pop()));
+  await drain(client.stream("s").read({ cursor }));
+  assert.deepEqual(await saved(), ["s 1"]);
+});
+
 test("a reader that ends while the disk is full says so", slow, async (t) => {
   const full = nodeError(Code.ResourceExhausted, { reason: Reason.DISK_FULL });
   const { client } = await scene(t, ["s"], () => Promise.reject(full));

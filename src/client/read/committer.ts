@@ -5,6 +5,7 @@
  * - Streams take turns. Retries have a queue of their own, so unavailable streams can't hold up the others.
  * @module
  */
+import { Code } from "@connectrpc/connect";
 import { fromPosition } from "../../wire/position.ts";
 import type { NodeClient } from "../common/client.ts";
 import {
@@ -170,7 +171,9 @@ export class Committer {
     } catch (error) {
       const failure = inContext(`Cannot save cursor "${cursor}" of "${stream}"`, toRequestError(error, signal));
       if (!skipsDeleted || !isDeletion(failure)) {
-        if (this.#mayRetry(failure)) return await this.#retry(progress, failure, signal);
+        // As for a tail, the next try may have a renewed credential.
+        const mayBeRenewed = failure.code === Code.Unauthenticated && progress.failingSinceMs === undefined;
+        if (mayBeRenewed || this.#mayRetry(failure)) return await this.#retry(progress, failure, signal);
         this.#fail(failure);
       }
     }

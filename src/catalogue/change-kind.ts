@@ -16,7 +16,9 @@ export interface ChangeKind<Value, F extends Field = Field> {
   readonly field: F;
   toMessage(value: Value): Extract<MessageInit["change"], { case: F }>["value"];
   /** The fields beside the oneof. */
-  outerFields?(value: Value): Partial<Pick<StoredChange, "archiveClaimId">>;
+  outerFields?(value: Value): Pick<MessageInit, "archiveClaimId" | "served">;
+  /** For a change that older nodes must ignore: it lies in this outer field, and `field` has no effect. */
+  readonly hiddenIn?: "served";
   /** Undefined if the value needs a newer version. */
   fromMessage(
     message: Extract<StoredChange["change"], { case: F }>["value"],

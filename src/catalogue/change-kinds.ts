@@ -13,6 +13,7 @@ import { type Lifetime, renewed } from "../model/lifetime.ts";
 import { type Quota, quotaPattern, quotasMax, withQuota } from "../model/quota.ts";
 import { consumersName } from "../model/stream-name.ts";
 import { type StreamSettings, settingsInUse, withPrefix } from "../model/stream-settings.ts";
+import { withMove, withSpans } from "../model/uptime.ts";
 import {
   type ChosenVoters,
   chosenOf,
@@ -47,6 +48,7 @@ import {
 import { fromPosition, toPosition } from "../wire/position.ts";
 import { quotaIn, quotaMessage } from "../wire/quota.ts";
 import { givenSettings, settingsMessage } from "../wire/settings.ts";
+import { fromServed, type ServedReport, toServed } from "../wire/uptime.ts";
 import { changeKind } from "./change-kind.ts";
 import { catalogueMaxBytes } from "./entries.ts";
 import { checkRoomFor } from "./prefix-defaults.ts";
@@ -243,17 +245,32 @@ export const changeKinds = {
       })),
     }),
     apply({ placements }, { facts, entries, index }) {
+      let { uptime } = facts;
       for (const { id, nodes, soleVoter } of placements) {
         const stream = entries.get(id);
         if (!stream) continue;
+        uptime &&= withMove(uptime, { from: stream.nodes, to: nodes });
         // Of two concurrent recovery decisions, the first wins: two replicas must not both become the only voter.
         const isNext = soleVoter?.number === (stream.soleVoter?.number ?? 0) + 1;
         entries.put(isNext ? { ...stream, nodes, soleVoter } : { ...stream, nodes });
       }
-      return facts.archiveId && placements.some(({ soleVoter }) => soleVoter) ? { shortenedIndex: index } : undefined;
+      const isShortened = facts.archiveId && placements.some(({ soleVoter }) => soleVoter);
+      if (!isShortened && uptime === facts.uptime) return undefined;
+      return { ...(isShortened && { shortenedIndex: index }), ...(uptime && { uptime }) };
     },
     // A recovery decision is about the replicas that the old catalogue knew.
     salvage: { entry: ({ soleVoter: _, ...stream }) => stream },
+  }),
+
+  /** Needs no feature: only the decisions of a leader depend on it, so older nodes may ignore it. */
+  served: changeKind({
+    field: "streamsPlaced",
+    hiddenIn: "served",
+    toMessage: (_: ServedReport) => ({}),
+    outerFields: (report) => ({ served: toServed(report) }),
+    fromMessage: (_, { served }) => served && fromServed(served),
+    apply: ({ spans, nowMicros }, { facts }) => ({ uptime: withSpans(facts.uptime, spans, nowMicros) }),
+    request: { action: () => "Cannot record the cluster's uptime", delivery: "idempotent" },
   }),
 
   /** Precedes a loss of records. `ends` has the next offset of each stream after the loss, by its id. */

@@ -17,7 +17,7 @@ export type MetaChange = { [K in keyof Kinds]: { readonly kind: K } & Parameters
 
 /** The compiler can't see that a row gets only changes of its own kind. */
 const rows = changeKinds as unknown as Readonly<Record<MetaChange["kind"], ChangeKind<object>>>;
-const byField = new Map(Object.entries(rows).map(([kind, row]) => [row.field, { kind, row }]));
+const byField = new Map(Object.entries(rows).map(([kind, row]) => [row.hiddenIn ?? row.field, { kind, row }]));
 const salvages = Object.values(rows).flatMap(({ salvage }) => salvage ?? []);
 
 export function kindOf(change: MetaChange): ChangeKind<object> {
@@ -43,7 +43,8 @@ export function decodeMetaChange(payload: Uint8Array): MetaChange | undefined {
   if (only === undefined || records.length > 1) return undefined;
   const message = fromBinary(MetaChangeSchema, only.value);
   if (message.change.case === undefined) return undefined;
-  const { kind, row } = present(byField.get(message.change.case), "each field of MetaChange has a row");
+  const field = message.served ? "served" : message.change.case;
+  const { kind, row } = present(byField.get(field), "each field of MetaChange has a row");
   const value = row.fromMessage(message.change.value, message);
   return value && ({ kind, ...value } as MetaChange);
 }

@@ -3,12 +3,15 @@
  * @module
  */
 import type { StoredStream } from "../wire/catalogue.ts";
+import { placementText } from "../wire/compact-streams.ts";
 
 export type PlacementView = Readonly<Omit<PlacementIndex, "count" | "mark" | "unmark">>;
 
 export class PlacementIndex {
   /** The replicas and preferred leaders of each node. A node without replicas has no entry. */
   readonly loads = new Map<string, { readonly replicas: number; readonly leaders: number }>();
+  /** The placements that are in use, and how many streams have each. */
+  readonly sets = new Map<string, { readonly nodes: readonly string[]; streams: number }>();
   /** The ids of the streams whose deletion has started. */
   readonly deleting = new Set<number>();
   /**
@@ -27,6 +30,11 @@ export class PlacementIndex {
   count(stream: StoredStream, sign: 1 | -1): void {
     if (stream.isDeleting && sign === 1) this.deleting.add(stream.id);
     else if (stream.isDeleting) this.deleting.delete(stream.id);
+    const text = placementText(stream.nodes);
+    const set = this.sets.get(text) ?? { nodes: stream.nodes, streams: 0 };
+    set.streams += sign;
+    if (set.streams === 0) this.sets.delete(text);
+    else this.sets.set(text, set);
     for (const [at, node] of stream.nodes.entries()) {
       const { replicas = 0, leaders = 0 } = this.loads.get(node) ?? {};
       if (replicas + sign === 0) this.loads.delete(node);

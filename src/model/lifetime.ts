@@ -6,6 +6,7 @@
  * - a later use asks for one in the background;
  * - an append that comes more than T/10 and half a second after the last renewal waits for the next one.
  * The stream expires 1.1 T and a second after its last renewal, so a record is always kept for T after its append.
+ * Outages since that renewal defer the expiry: see `uptime.ts`.
  * @module
  */
 import type { StreamSettings } from "./stream-settings.ts";
@@ -37,17 +38,22 @@ export function isShortLived({ idleTtlS, expiresAt, writerTimeoutS }: Partial<St
 }
 
 /** When the catalogue's leader deletes the stream, unless it is renewed. Undefined if that is not known. */
-export function deadlineOf(lifetime: Lifetime): number | undefined {
-  const keptUntil = keptUntilOf(lifetime);
+export function deadlineOf(lifetime: Lifetime, lostMicros = 0): number | undefined {
+  const keptUntil = keptUntilOf(lifetime, lostMicros);
   if (keptUntil === undefined || lifetime.idleTtlS === 0) return keptUntil;
   // rule deadline-covers-unrecorded-uses: otherwise a use soon after a renewal would not count
   return Math.min(keptUntil + lifetime.idleTtlS * 1e5 + transitMicros, lifetime.expiresAtMicros || never);
 }
 
 /** The time until which clients can count on the stream. Undefined if that is not known. */
-export function keptUntilOf({ expiresAtMicros, idleTtlS, renewedMicros }: Lifetime): number | undefined {
+export function keptUntilOf(
+  { expiresAtMicros, idleTtlS, renewedMicros }: Lifetime,
+  lostMicros: number,
+): number | undefined {
   if (idleTtlS === 0) return expiresAtMicros;
-  return renewedMicros === 0 ? undefined : Math.min(renewedMicros + idleTtlS * 1e6, expiresAtMicros || never);
+  return renewedMicros === 0
+    ? undefined
+    : Math.min(renewedMicros + lostMicros + idleTtlS * 1e6, expiresAtMicros || never);
 }
 
 /** Whether the stream is gone for clients, although its deletion may not be complete. */

@@ -52,6 +52,7 @@ export async function openCatalogue(context: NodeContext, ports: Ports, { folder
     clock: host.clock,
     broken: context.fault.raise,
     useFeature,
+    warn: (text) => logger.warn(text),
     acceptsCalls: ports.api.acceptsCalls,
     backlog: {
       ownMs: () => Math.max(context.loopDelay.standingMs, context.turns.backlogMs),
@@ -96,8 +97,12 @@ async function checkAwaitsNobody({ host, dataFolder: path }: NodeContext, folder
   );
 }
 
-function catalogueCluster({ current, logs }: Replicating): CatalogueCluster {
+function catalogueCluster({ current, logs, node, membership }: Replicating): CatalogueCluster {
   return {
+    isLed: () => current.serving?.readiness.leaderlessMs === 0,
+    isUp: (peer) => peer === node || membership.isAlive(peer),
+    isOlder: (peer) => membership.supportsLevel(peer, "level_3") === false,
+    acceptsUptime: () => current.isOnAllNodes("uptime"),
     propose: (change) =>
       current.serving?.proposals.propose(change, itself) ?? Promise.reject(new NotLeaderError(metaGroup, null)),
     renewAtLeader: (ids) => current.routing?.routed.renew(ids) ?? Promise.reject(new NotLeaderError(metaGroup, null)),

@@ -130,6 +130,7 @@ async function openApiPort(
       ...(report.notices ?? []),
       ...archiveNotices(context),
       ...pauseNotices(context),
+      ...(status.streams?.outages.notices() ?? []),
       ...consumers.push.notices(),
       ...context.admission.notices(),
       ...context.time.notices(),

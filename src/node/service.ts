@@ -86,7 +86,10 @@ export function startService(context: NodeContext, ports: Ports, storage: Storag
   });
   for (const { what, todo } of archiveNotices(context)) logger.error(`On this node, ${what}. ${todo}`);
   for (const { what, todo } of pauseNotices(context)) logger.warn(`In this cluster, ${what}. ${todo}`);
-  disposal.defer("leadership", (stop) => cluster?.handOver(stop.handOverMaxMs()));
+  disposal.defer("leadership", (stop) => {
+    streams.outages.flush();
+    return cluster?.handOver(stop.handOverMaxMs());
+  });
   const reason = cluster?.notReadyFor();
   if (reason !== undefined) {
     logger.info(`Serving${options.listen ? ` at ${address.url}` : ""}, but not ready yet: ${reason}`);

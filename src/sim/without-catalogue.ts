@@ -3,6 +3,8 @@ import type { StreamContext } from "../stream/stream-log.ts";
 
 /** The part of a `StreamContext` that comes from the catalogue, for a stream that runs without one and never expires. */
 export const withoutCatalogue = {
+  outages: { need: () => {}, lostMicrosSince: () => 0, recordedMicrosSince: () => 0 },
+  consumerNodes: () => [],
   writers: { heard: () => {}, appending: () => {} },
   replicaAttached: () => {},
   replicaLost: () => {},

@@ -7,8 +7,11 @@ import type { MetaChange } from "../catalogue/change.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
 import { lifetimeOf } from "../model/lifetime.ts";
 import { builtInSettings, type StreamSettings } from "../model/stream-settings.ts";
+import { NotLeaderError } from "../replica/replica-errors.ts";
 import { noneChosen } from "../wire/catalogue.ts";
 import { Expiry, type ExpiryOptions } from "./expiry.ts";
+import { LeaderChecks } from "./leader-checks.ts";
+import { Outages } from "./outages.ts";
 import { StreamRenewals } from "./renewals.ts";
 
 const startMicros = 1_800_000_000_000_000;
@@ -25,30 +28,60 @@ class Leader {
   agreedAheadMicros: number | undefined = 0;
   /** Runs before each change is committed. */
   before: (change: MetaChange) => Promise<void> | void = () => {};
-  readonly #expiry: Expiry;
+  leads = true;
+  readonly down = new Set<string>();
+  /** Whether the stream finds a leader when it is asked for one. */
+  hasCopies = true;
+  readonly warnings: string[] = [];
+  outages!: Outages;
+  #expiry!: Expiry;
+  readonly #start: () => void;
 
-  constructor(settings: Partial<StreamSettings> = { idleTtlS: 10 }) {
+  constructor(settings: Partial<StreamSettings> = { idleTtlS: 10 }, nodes: readonly string[] = []) {
     const { clock, catalogue } = this;
     const append = async (change: MetaChange) => {
-      await this.before(change);
+      if (change.kind !== "served") await this.before(change);
       return this.commit(change);
     };
-    const meta = { catalogue, append, replica: { status: { leadership: { kind: "here" } } } } as ExpiryOptions["meta"];
+    const leadership = () => ({ kind: this.leads ? "here" : "unknown" });
+    const status = Object.defineProperty({}, "leadership", { get: leadership });
+    const meta = { catalogue, append, replica: { status, requestLeader() {} } } as ExpiryOptions["meta"];
     const now = () => {
       const micros = clock.nowMicros() + (this.agreedAheadMicros ?? 0);
       return this.agreedAheadMicros === undefined ? undefined : { earliestMicros: micros, latestMicros: micros };
     };
-    const shared = { meta, clock, time: { now }, failed: (error: unknown) => assert.fail(String(error)) };
-    this.renewals = new StreamRenewals({ ...shared, renewAtLeader: undefined });
-    this.#expiry = new Expiry({ ...shared, renewals: this.renewals, remove: () => append({ kind: "deleted", id }) });
+    const failed = (error: unknown) => assert.ok(error instanceof NotLeaderError, String(error));
+    const shared = { meta, clock, time: { now }, failed };
+    const renewals = new StreamRenewals({ ...shared, renewAtLeader: undefined });
+    this.renewals = renewals;
+    const isUp = (node: string) => !this.down.has(node);
+    const cluster = { isUp, isOlder: () => false, acceptsUptime: () => false, propose: append };
+    const wake = async () => (this.hasCopies ? undefined : Promise.reject(new NotLeaderError(id, null)));
+    const leaderChecks = nodes.length > 0 ? new LeaderChecks({ meta, wake, isClosedHere: () => false }) : undefined;
+    this.#start = () => {
+      const warn = (text: string) => this.warnings.push(text);
+      const outages = new Outages({ ...shared, cluster, warn, isServing: () => this.leads });
+      const remove = () => append({ kind: "deleted", id });
+      this.outages = outages;
+      this.#expiry = new Expiry({ ...shared, renewals, outages, leaderChecks, remove });
+    };
+    this.#start();
     const lifetime = lifetimeOf({ ...builtInSettings, ...settings }, startMicros) ?? assert.fail("it expires");
     const creation = { name: "s", startOffset: 0, checkpoint: new Uint8Array(0) };
-    this.commit({ kind: "created", creation, nodes: [], lifetime });
+    this.commit({ kind: "created", creation, nodes, lifetime });
+  }
+
+  /** Loses everything but the catalogue, as in a crash. */
+  restartAfter(downMs: number): void {
+    this.#expiry.stop();
+    this.outages.stop();
+    this.clock.take(downMs);
+    this.#start();
   }
 
   commit(change: MetaChange): number {
     const index = this.catalogue.end;
-    this.changes.push(change.kind);
+    if (change.kind !== "served") this.changes.push(change.kind);
     this.catalogue.add({ change, index, micros: this.clock.nowMicros() });
     for (const event of this.catalogue.commit(index + 1)) this.#expiry.changed(event);
     return index;
@@ -186,9 +219,9 @@ test("nothing expires while the voters disagree, and appends go on", async () =>
 
 test("a leader that was stalled waits for the reports of readers before it deletes", async () => {
   const leader = new Leader();
-  await leader.clock.pass(200);
-  leader.clock.take(60_000);
-  await leader.expiresAfter(9_900);
+  await leader.clock.pass(11_000);
+  leader.clock.take(1_500);
+  await leader.expiresAfter(9_000);
 });
 
 test("a leader that stalls again and again still expires a stream", async () => {
@@ -245,4 +278,107 @@ test("an open tail keeps its stream after the clocks are set back", async () => 
   leader.changes.length = 0;
   await leader.clock.pass(1_000);
   assert.ok(leader.changes.includes("renewed"));
+});
+
+const weekendMs = 3 * 86_400_000;
+
+test("after a weekend without the node, a stream has the idle time left that it had before", async () => {
+  const leader = new Leader({ idleTtlS: 500 });
+  await leader.clock.pass(300_000);
+  leader.restartAfter(weekendMs);
+  // The crash has lost up to a minute of uptime.
+  await leader.expiresAfter(250_000, 62_000);
+});
+
+test("a frozen process, a missing majority and a jump of the clock are no idle time", async () => {
+  const leader = new Leader({ idleTtlS: 200 });
+  await leader.clock.pass(40_000);
+  leader.clock.take(weekendMs);
+  await leader.clock.pass(40_000);
+  leader.leads = false;
+  await leader.clock.pass(300_000);
+  leader.leads = true;
+  await leader.clock.pass(40_000);
+  leader.agreedAheadMicros = 365 * dayMicros;
+  await leader.expiresAfter(100_000);
+});
+
+test("a stream expires although the clocks were a year ahead for a while", async () => {
+  const leader = new Leader({ idleTtlS: 100 });
+  await leader.clock.pass(20_000);
+  leader.agreedAheadMicros = 365 * dayMicros;
+  await leader.clock.pass(10_000);
+  leader.agreedAheadMicros = 0;
+  await leader.expiresAfter(80_000, 20_000);
+});
+
+test("a fixed time stays fixed across an outage, also beside an idle lifetime", async () => {
+  const fixed = new Leader({ expiresAt: startMicros + 100e6 });
+  fixed.restartAfter(weekendMs);
+  await fixed.expiresAfter(0, 200);
+  const both = new Leader({ idleTtlS: 100, expiresAt: startMicros + 250e6 });
+  await both.clock.pass(1_000);
+  both.restartAfter(199_000);
+  await both.expiresAfter(49_900, 300);
+});
+
+test("a node that crashes every two seconds counts most of its uptime, and no downtime", async () => {
+  const leader = new Leader({ idleTtlS: 200 });
+  let upMs = 0;
+  for (; leader.exists && upMs < 500_000; upMs += 2_000) {
+    await leader.clock.pass(2_000);
+    leader.restartAfter(60_000);
+  }
+  assert.ok(upMs > 220_000 && upMs < 500_000, `the stream lived for ${upMs} ms of uptime`);
+});
+
+test("elections every five seconds don't keep a stream", async () => {
+  const leader = new Leader({ idleTtlS: 100 });
+  for (let terms = 0; terms < 40; terms++) {
+    leader.leads = true;
+    await leader.clock.pass(5_000);
+    assert.ok(leader.exists || terms >= 22);
+    leader.leads = false;
+    await leader.clock.pass(1_000);
+  }
+  assert.equal(leader.exists, false);
+});
+
+test("only the time without the stream's own majority is added to its lifetime, also after it moves", async () => {
+  const leader = new Leader({ idleTtlS: 100 }, ["a", "b", "c"]);
+  leader.down.add("a");
+  await leader.clock.pass(60_000);
+  leader.down.add("b");
+  await leader.clock.pass(200_000);
+  leader.down.clear();
+  await leader.clock.pass(1_000);
+  leader.commit({ kind: "placed", placements: [{ id, nodes: ["c", "d", "e"] }] });
+  await leader.expiresAfter(49_000);
+});
+
+test("a stream whose nodes are up without their copies starts its lifetime again when it is back", async () => {
+  for (const isRestarted of [false, true]) {
+    const leader = new Leader({ idleTtlS: 100 }, ["a", "b", "c"]);
+    leader.hasCopies = false;
+    await leader.clock.pass(300_000);
+    if (isRestarted) leader.restartAfter(0);
+    leader.hasCopies = true;
+    await leader.expiresAfter(110_000, 8_000);
+  }
+});
+
+test("the log names a long outage once, and the status for as long as it has lasted", async () => {
+  const leader = new Leader({ idleTtlS: 1_000 });
+  await leader.clock.pass(1_000);
+  leader.clock.take(5_000);
+  await leader.clock.pass(1_000);
+  assert.deepEqual([leader.warnings, leader.outages.notices()], [[], []]);
+  leader.clock.take(130_000);
+  await leader.clock.pass(129_000);
+  assert.match(
+    leader.outages.notices()[0]?.what ?? "",
+    /^streams were unavailable for up to 2 min until .* grace period/,
+  );
+  await leader.clock.pass(2_000);
+  assert.deepEqual([leader.warnings.length, leader.outages.notices()], [1, []]);
 });

@@ -2,7 +2,8 @@
  * Deletes the streams whose lifetime is over. Every node tracks the deadlines, and the leader of the catalogue acts on
  * them in two steps. It first records the expiry, which has no effect if a renewal was committed in between. From then on
  * clients don't find the stream, and it is deleted like any other.
- * See also: the deadlines (`model/lifetime.ts`), renewals (`renewals.ts`), the time (`agreed-clock.ts`).
+ * See also: the deadlines (`model/lifetime.ts`), renewals (`renewals.ts`), outages (`outages.ts`), the time
+ * (`agreed-clock.ts`).
  * @module
  */
 
@@ -15,8 +16,9 @@ import type { Clock, Timer } from "../host/clock.ts";
 import { deadlineOf, isOver, type Lifetime } from "../model/lifetime.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import type { AgreedClock, AgreedTime } from "./agreed-clock.ts";
+import type { LeaderChecks } from "./leader-checks.ts";
 import type { MetaLog } from "./meta-log.ts";
-import type { OnlyCopies } from "./only-copies.ts";
+import type { Outages } from "./outages.ts";
 import type { StreamRenewals } from "./renewals.ts";
 
 export interface ExpiryOptions {
@@ -24,8 +26,9 @@ export interface ExpiryOptions {
   readonly clock: Clock;
   readonly time: Pick<AgreedClock, "now">;
   readonly renewals: Pick<StreamRenewals, "use" | "isWaiting">;
+  readonly outages: Pick<Outages, "need" | "lostMicrosSince">;
   /** Undefined on a standalone node. */
-  readonly onlyCopies?: OnlyCopies | undefined;
+  readonly leaderChecks?: Pick<LeaderChecks, "isNeeded" | "confirmInTurn"> | undefined;
   /** Deletes a stream that has expired. */
   readonly remove: (id: number) => Promise<unknown>;
   readonly failed: (error: unknown) => void;
@@ -35,12 +38,14 @@ const checkEveryMs = 100;
 /** A longer gap between two checks means that the process was stalled. */
 const stallMs = 1_000;
 /**
- * After an election or a stall, idle streams are kept for their lifetime, but at most this long. Once a stream's
- * deadline has passed, further stalls only pause this grace.
+ * After an election or a stall, idle streams are kept for their lifetime, but at most this long. A stream gains no more
+ * than that in all, however many elections follow.
  */
 const graceMaxMs = 60_000;
 /** How soon a stream is checked again if its expiry has to wait, or has failed. */
 const retryMicros = 500_000;
+/** How soon a stream that has found no leader is asked again. */
+const unavailableRetryMicros = 5e6;
 const deletionsMax = 64;
 /** The deadline of a stream whose expiry is recorded. It is due even if the time is unknown. */
 const atOnce = 0;
@@ -55,17 +60,15 @@ export class Expiry {
   readonly #deadlines = new Deadlines();
   /** Expired streams that wait because `deletionsMax` deletions are running, oldest first. */
   readonly #queued = new Set<number>();
-  /** Only copies that are being asked for a leader, and those that have had one since the last check. */
+  /** Streams that are being asked for a leader, and those that have had one since the last check. */
   readonly #confirming = new Set<number>();
   readonly #confirmed = new Set<number>();
+  /** Idle streams that have found no leader. Their lifetime starts again when they find one. */
+  readonly #unavailable = new Set<number>();
   #running = 0;
   #checkedAtMs = Number.NEGATIVE_INFINITY;
-  /** The clock of the grace. It stands still during a stall. */
-  #attentiveMs = 0;
-  /** `#attentiveMs` at the last election or stall. Undefined if this node doesn't lead. */
+  /** The time of the last election or stall. Undefined if this node doesn't lead. */
   #resumedAtMs: number | undefined;
-  /** The grace of each stream whose deadline has passed in this term. A renewal voids it. */
-  readonly #graces = new Map<number, { readonly renewedMicros: number; readonly endMs: number }>();
   /** The agreed time at the last check of this term. */
   #lastMicros = Number.POSITIVE_INFINITY;
   #timer: Timer | undefined;
@@ -87,12 +90,14 @@ export class Expiry {
     else {
       this.#deadlines.set(stream.id, Number.POSITIVE_INFINITY);
       this.#queued.delete(stream.id);
-      this.#graces.delete(stream.id);
+      this.#unavailable.delete(stream.id);
     }
   }
 
   #track({ id, lifetime, isDeleting, isRetentionPaused }: StoredStream): void {
     if (lifetime === undefined) return;
+    if (lifetime.idleTtlS > 0) this.#options.outages.need();
+    if (lifetime.renewedMicros > 0) this.#unavailable.delete(id);
     // A deletion that a client has begun needs no expiry. A paused stream only needs a time for its last renewal.
     const isKept = isDeleting || (isRetentionPaused && deadlineOf(lifetime) !== undefined);
     const deadline = isKept ? Number.POSITIVE_INFINITY : (deadlineOf(lifetime) ?? onceTimeIsKnown);
@@ -118,69 +123,94 @@ export class Expiry {
     this.#checkedAtMs = nowMs;
     if (meta.replica.status.leadership.kind !== "here") {
       this.#resumedAtMs = undefined;
-      this.#graces.clear();
+      this.#unavailable.clear();
       this.#lastMicros = Number.POSITIVE_INFINITY;
       // A sole voter campaigns only on request.
       if (meta.replica.status.leadership.kind === "unknown") meta.replica.requestLeader();
       return;
     }
-    if (this.#resumedAtMs === undefined || gapMs > stallMs) this.#resumedAtMs = this.#attentiveMs;
-    else this.#attentiveMs += gapMs;
+    if (this.#resumedAtMs === undefined || gapMs > stallMs) this.#resumedAtMs = nowMs;
     const now = time.now();
     if (now !== undefined) this.#resetFutureRenewals(now);
     const nowMicros = now?.earliestMicros ?? atOnce;
     const expired: ExpiredStream[] = [];
     for (let id = this.#deadlines.takeDue(nowMicros); id !== undefined; id = this.#deadlines.takeDue(nowMicros)) {
-      const { lifetime, isRetentionPaused } = meta.catalogue.stream(id) ?? {};
+      const { lifetime, nodes = [], isRetentionPaused } = meta.catalogue.stream(id) ?? {};
       if (lifetime === undefined) continue;
       if (lifetime.hasExpired) {
         this.#queued.add(id);
         continue;
       }
       // A quota gives an idle lifetime a fixed end too, which no use defers.
-      const hasEnded = isOver(lifetime, nowMicros) && !isRetentionPaused;
-      const waitMicros = hasEnded ? 0 : this.#waitMicros(id, lifetime, this.#resumedAtMs);
-      if (waitMicros === 0 && this.#mayExpire(id)) expired.push({ id, renewedMicros: lifetime.renewedMicros });
+      const end = isOver(lifetime, nowMicros) && !isRetentionPaused ? "fixed" : "idle";
+      const waitMicros =
+        end === "fixed" ? 0 : this.#waitMicros({ id, nodes, lifetime }, nowMicros, nowMs - this.#resumedAtMs);
+      if (waitMicros === 0 && this.#mayExpire(id, end)) expired.push({ id, renewedMicros: lifetime.renewedMicros });
       this.#deadlines.set(id, nowMicros + (waitMicros || retryMicros));
     }
     if (expired.length > 0) void this.#record(expired);
     this.#removeQueued();
   }
 
-  #mayExpire(id: number): boolean {
-    const { onlyCopies, meta, failed } = this.#options;
-    if (!onlyCopies?.has(id) || this.#confirmed.has(id)) return true;
-    if (this.#confirming.has(id)) return false;
-    this.#confirming.add(id);
-    const confirmed = () => {
-      const stream = meta.catalogue.stream(id);
-      if (stream === undefined || stream.isDeleting) return;
-      this.#confirmed.add(id);
-      this.#track(stream);
-    };
-    void onlyCopies
-      .confirmInTurn(id)
-      .then(confirmed, failed)
-      .finally(() => this.#confirming.delete(id));
-    return false;
-  }
-
-  /** How long a stream whose deadline has passed must still be kept. */
-  #waitMicros(id: number, { idleTtlS, renewedMicros }: Lifetime, resumedAtMs: number): number {
-    const { renewals } = this.#options;
+  /**
+   * How long a stream whose deadline has passed must still be kept.
+   * @param attentiveMs The time since the last election or stall.
+   */
+  #waitMicros(
+    { id, nodes, lifetime }: Pick<StoredStream, "id" | "nodes"> & { readonly lifetime: Lifetime },
+    nowMicros: number,
+    attentiveMs: number,
+  ): number {
+    const { renewals, outages } = this.#options;
+    const { idleTtlS, renewedMicros, expiresAtMicros } = lifetime;
+    if (this.#unavailable.has(id)) {
+      this.#askForLeader(id, "idle");
+      return unavailableRetryMicros;
+    }
     if (renewedMicros === 0) renewals.use(id);
     // rule waiting-renewal-defers-expiry: a full disk rejects renewals, but accepts deletions
     const isUsed = renewals.isWaiting(id);
     if (isUsed || renewedMicros === 0) return retryMicros;
-    const known = this.#graces.get(id);
-    const endMs =
-      known?.renewedMicros === renewedMicros ? known.endMs : resumedAtMs + Math.min(idleTtlS * 1000, graceMaxMs);
-    this.#graces.set(id, { renewedMicros, endMs });
+    const leftMicros = (deadlineOf(lifetime, outages.lostMicrosSince(renewedMicros, nodes)) ?? 0) - nowMicros;
+    const graceMicros = Math.min(idleTtlS * 1000, graceMaxMs) * 1000;
     // rule grace-after-stall: other nodes have had no chance to report their readers
-    return Math.ceil(Math.max(endMs - this.#attentiveMs, 0)) * 1000;
+    const graceLeftMicros = graceMicros + Math.min(leftMicros, -attentiveMs * 1000);
+    const waitMicros = Math.ceil(Math.max(leftMicros, graceLeftMicros, 0));
+    return expiresAtMicros > 0 ? Math.min(waitMicros, expiresAtMicros - nowMicros) : waitMicros;
   }
 
-  /** A renewal from a time when most clocks were ahead would keep its stream until that time comes. */
+  #mayExpire(id: number, end: "idle" | "fixed"): boolean {
+    if (!this.#options.leaderChecks?.isNeeded(id, end) || this.#confirmed.has(id)) return true;
+    this.#askForLeader(id, end);
+    return false;
+  }
+
+  #askForLeader(id: number, end: "idle" | "fixed"): void {
+    const { leaderChecks, meta, failed } = this.#options;
+    if (leaderChecks === undefined || this.#confirming.has(id)) return;
+    this.#confirming.add(id);
+    const found = () => {
+      const stream = meta.catalogue.stream(id);
+      if (stream === undefined || stream.isDeleting) return;
+      this.#unavailable.delete(id);
+      this.#confirmed.add(id);
+      this.#track(stream);
+    };
+    const notFound = async (error: unknown) => {
+      failed(error);
+      if (end === "fixed" || this.#unavailable.has(id)) return;
+      // Nobody knows since when the stream is unusable. A later leader must not trust its last renewal either.
+      await meta.append({ kind: "renewed", ids: [id], nowMicros: 0 });
+      if (meta.catalogue.stream(id)?.lifetime?.renewedMicros === 0) this.#unavailable.add(id);
+    };
+    void leaderChecks
+      .confirmInTurn(id, end)
+      .then(found, notFound)
+      .catch(failed)
+      .finally(() => this.#confirming.delete(id));
+  }
+
+  /** A renewal or a deadline from a time when most clocks were ahead would keep its stream until that time comes. */
   #resetFutureRenewals({ latestMicros }: AgreedTime): void {
     const { meta, failed } = this.#options;
     const mayBeEarlier = latestMicros < this.#lastMicros - clockToleranceMicros;
@@ -188,7 +218,9 @@ export class Expiry {
     if (!mayBeEarlier) return;
     const isAhead = ({ lifetime }: StoredStream) =>
       (lifetime?.renewedMicros ?? 0) > latestMicros + clockToleranceMicros;
-    const ids = [...meta.catalogue.streams()].filter(isAhead).map(({ id }) => id);
+    const streams = [...meta.catalogue.streams()];
+    for (const stream of streams) if (!stream.isDeleting) this.#track(stream);
+    const ids = streams.filter(isAhead).map(({ id }) => id);
     if (ids.length > 0) meta.append({ kind: "renewed", ids, nowMicros: 0 }).catch(failed);
   }
 

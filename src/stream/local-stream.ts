@@ -300,7 +300,9 @@ export class LocalStream implements Stream, RetainedStream {
     }
     const archive = archivedPartOf(log);
     const { lifetime, branches, isRetentionPaused } = log.stored;
-    const keptUntilMicros = lifetime && keptUntilOf(lifetime);
+    const keptUntilMicros =
+      lifetime &&
+      keptUntilOf(lifetime, log.context.outages.recordedMicrosSince(lifetime.renewedMicros, log.stored.nodes));
     return {
       name: this.name,
       id: this.id,

@@ -10,7 +10,6 @@
  */
 
 import type { CatalogueEvent, CatalogueView } from "../catalogue/catalogue.ts";
-import type { MetaChange } from "../catalogue/change.ts";
 import type { Clock } from "../host/clock.ts";
 import type { Limits } from "../model/limits.ts";
 import { checkNoSecret, checkStreamName, consumersName, isSystemName } from "../model/stream-name.ts";
@@ -27,11 +26,12 @@ import { ChangeListeners } from "./change-listeners.ts";
 import { consumerSettings } from "./consumer-settings.ts";
 import { Creations, cannotCreate } from "./creations.ts";
 import { Expiry } from "./expiry.ts";
+import { LeaderChecks } from "./leader-checks.ts";
 import { LocalForks } from "./local-forks.ts";
 import { LocalLogs, succeeds } from "./local-logs.ts";
 import { LocalStream, type StreamArchive } from "./local-stream.ts";
 import { type FirstStart, MetaLog, metaGroup, metaName } from "./meta-log.ts";
-import { OnlyCopies } from "./only-copies.ts";
+import { Outages, type OutagesCluster } from "./outages.ts";
 import { ProducerShares } from "./producer-shares.ts";
 import { RecentBatches } from "./producers.ts";
 import { Quotas } from "./quotas/quotas.ts";
@@ -81,7 +81,9 @@ export interface StreamsOptions extends FirstStart {
   /** Called if changes to the catalogue can't be applied. The node must exit. */
   readonly broken: (error: unknown) => void;
   readonly useFeature: UseFeature;
-  /** Writer timeouts run only while this is true. Default: always. */
+  /** Receives a line for the log after a long outage. */
+  readonly warn?: (text: string) => void;
+  /** Time counts toward writer timeouts, idle lifetimes and retention only while this is true. Default: always. */
   readonly acceptsCalls?: (() => boolean) | undefined;
   readonly backlog?: Backlog | undefined;
   /** Default: no stream is rejected for overload. */
@@ -95,11 +97,11 @@ export interface StreamsOptions extends FirstStart {
 }
 
 /** What the catalogue needs from the other nodes. */
-export interface CatalogueCluster {
+export interface CatalogueCluster extends OutagesCluster {
+  /** Whether this node knows a leader of the catalogue. */
+  readonly isLed: () => boolean;
   /** Calls `renew` on the leader of the catalogue. */
   readonly renewAtLeader: Renew;
-  /** See `ClusterView.propose`. */
-  readonly propose: (change: MetaChange) => Promise<unknown>;
   /** See `Streams.caughtUp`. */
   readonly caughtUp: () => Promise<void>;
   /** Resolves once a stream has a leader. */
@@ -137,7 +139,7 @@ export class LocalStreams implements Streams<LocalStream> {
   readonly #creations: Creations;
   readonly #retention: RetentionSchedule;
   readonly #expiry: Expiry;
-  readonly #onlyCopies: OnlyCopies | undefined;
+  readonly #leaderChecks: LeaderChecks | undefined;
   readonly #renewals: StreamRenewals;
   readonly #writers: WriterTimeouts;
   readonly #deletions = new Map<number, Promise<void>>();
@@ -148,6 +150,7 @@ export class LocalStreams implements Streams<LocalStream> {
   readonly forks: LocalForks;
   readonly quotas: Quotas;
   readonly stamps: Stamps;
+  readonly outages: Outages;
 
   constructor(options: StreamsOptions, meta: MetaLog) {
     const { logs, limits, clock, retentionIntervalMs: intervalMs, cluster, archive } = options;
@@ -163,6 +166,9 @@ export class LocalStreams implements Streams<LocalStream> {
     const streams = () => this.#byName.values();
     const defaultsOf = (name: string) => this.#settingsOf(name, {});
     this.quotas = new Quotas({ clock, time, streams, defaultsOf, catalogue: () => meta.catalogue });
+    const { acceptsCalls = () => true, warn = () => {} } = options;
+    const isServing = () => acceptsCalls() && (cluster?.isLed() ?? true);
+    this.outages = new Outages({ meta, clock, time, isServing, cluster, warn, failed });
     this.#context = {
       logs,
       limits,
@@ -182,6 +188,8 @@ export class LocalStreams implements Streams<LocalStream> {
       useFeature: options.useFeature,
       renewals,
       time,
+      outages: this.outages,
+      consumerNodes: () => named(consumersName)?.log.stored.nodes ?? [],
       mayTrimCatalogue: cluster?.mayTrimCatalogue ?? (() => logs.isStandalone),
       confirmCatalogue: cluster?.caughtUp ?? (() => this.caughtUp()),
       archive,
@@ -197,8 +205,10 @@ export class LocalStreams implements Streams<LocalStream> {
     const nowMicros = () => time.now()?.earliestMicros;
     this.#retention = new RetentionSchedule({ clock, nowMicros, intervalMs, streams, broken: options.broken });
     const remove = async (id: number) => await this.#deleteOnce(this.byId(id));
-    this.#onlyCopies = cluster && new OnlyCopies(meta, cluster.wake);
-    this.#expiry = new Expiry({ meta, clock, time, renewals, remove, failed, onlyCopies: this.#onlyCopies });
+    const isClosedHere = (id: number) => this.byId(id)?.closed === true;
+    const leaderChecks = cluster && new LeaderChecks({ meta, wake: cluster.wake, isClosedHere });
+    this.#leaderChecks = leaderChecks;
+    this.#expiry = new Expiry({ meta, clock, time, renewals, outages: this.outages, remove, failed, leaderChecks });
     this.forks = new LocalForks({
       meta,
       quotas: this.quotas,
@@ -209,6 +219,7 @@ export class LocalStreams implements Streams<LocalStream> {
     this.#byName.set(meta.state.name, metaStream(meta, this.#context));
     this.#allowDormancy();
     for (const stored of meta.catalogue.streams()) this.#add(stored);
+    if (meta.catalogue.facts.uptime === undefined) this.outages.servedAt(lastActiveMicros(streams()));
     this.#names = new SortedNames([...this.#byName.values()].filter(({ log }) => !log.isDraft));
     this.quotas.catalogueChanged();
     meta.follow({
@@ -489,6 +500,7 @@ export class LocalStreams implements Streams<LocalStream> {
     this.#logs.stop();
     this.#retention.stop();
     this.#expiry.stop();
+    this.outages.stop();
     this.#writers.stop();
     this.#renewals.stop();
     this.#meta.stop();
@@ -538,8 +550,8 @@ export class LocalStreams implements Streams<LocalStream> {
   /** Deletes the stream that is ending, unless a recovery pauses its expiry first. */
   async #freeName(name: string): Promise<void> {
     const stream = this.#byName.get(name);
-    if (stream && this.#onlyCopies?.has(stream.id)) {
-      await this.#onlyCopies.confirm(stream.id);
+    if (stream && this.#leaderChecks?.isNeeded(stream.id, "fixed")) {
+      await this.#leaderChecks.confirm(stream.id, "fixed");
       await this.#context.confirmCatalogue();
       if (stream.deleted || !isEnding(stream)) return;
     }
@@ -584,6 +596,8 @@ export class LocalStreams implements Streams<LocalStream> {
     switch (kind) {
       case "created": {
         const stream = this.#add(stored);
+        const isRecorded = this.catalogue.facts.uptime !== undefined;
+        if (!isRecorded && !stream.log.isSystem && stream.log.createdSettings.retentionAgeS > 0) this.outages.need();
         if (!stream.log.isDraft) this.#names.add(stream);
         return;
       }
@@ -631,6 +645,17 @@ function metaStream(meta: MetaLog, context: StreamContext): LocalStream {
   const log = new StreamLog(stored, meta.state, context);
   log.attach(meta.replica);
   return new LocalStream(log);
+}
+
+/** The last creation, renewal or append. `_meta` is left out, because an election of this start may have written to it. */
+function lastActiveMicros(streams: Iterable<LocalStream>): number {
+  let micros = 0;
+  for (const { log } of streams) {
+    const { createdMicros, lifetime } = log.stored;
+    const appendedMicros = log.replica?.storage.durableEnd.appendTimeMicros ?? 0;
+    if (!log.isCatalogue) micros = Math.max(micros, createdMicros, lifetime?.renewedMicros ?? 0, appendedMicros);
+  }
+  return micros;
 }
 
 function extentOf(log: StreamLog, closedEnd: number) {

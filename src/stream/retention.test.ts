@@ -393,7 +393,9 @@ test("retention keeps all unexpired records and drops all expired segments, for 
       const starts = segments(folder, stream).map((index) => folder.log(stream.id)?.batches[index]?.baseOffset ?? 0);
       const end = starts[1] ?? times.length;
       const newest = times[end - 1] ?? 0;
-      const isYoung = end > stream.logStart && newest >= cutoff;
+      // The time before a start may have been an outage.
+      const lostMicros = stream.log.context.outages.lostMicrosSince(newest, []);
+      const isYoung = end > stream.logStart && newest + lostMicros >= cutoff;
       assert.ok(isYoung || (starts.length === 1 && stream.logStart === times.length), "the oldest segment is outdated");
       const { nextOffset } = await stream.read({
         startOffset: stream.logStart,

@@ -2,7 +2,7 @@
  * Decides which segments retention removes from a stream. It removes only whole segments, oldest first.
  * - By size: a segment is removed if the remaining segments still hold at least `retention_bytes`.
  * - By age: a segment is removed when its newest record is older than `retention_age_s`. The active segment is removed
- *   only if all its records have expired.
+ *   only if all its records have expired. Outages don't count toward the age.
  * - With any settings: a segment is removed once it is an hour old, if all records of the stream are trimmed.
  *
  * If a check finds nothing to remove, it notes when the next check is due, so most streams cost nothing most of the
@@ -10,12 +10,16 @@
  * See also: the removal (`stream-changes.ts`), the schedule (`retention-schedule.ts`).
  * @module
  */
+import { clockToleranceMicros } from "../base/clock-tolerance.ts";
 import { BatchKind } from "../model/batch.ts";
+import { branchedMicros, noBranches } from "../model/branch.ts";
 import type { Replica } from "../replica/replica.ts";
 import type { SegmentSize } from "../replica/types.ts";
+import type { StoredStream } from "../wire/catalogue.ts";
 import type { StreamFacts } from "../wire/control-kinds.ts";
 import type { AgreedClock } from "./agreed-clock.ts";
 import type { AppendTimes } from "./append-times.ts";
+import type { Outages } from "./outages.ts";
 
 /** The part of a `StreamLog` that retention uses. */
 export interface RetainedLog {
@@ -27,7 +31,14 @@ export interface RetainedLog {
   readonly logStart: number;
   readonly times: AppendTimes;
   readonly machine: { readonly facts: StreamFacts };
-  readonly context: { readonly mayTrimCatalogue: () => boolean; readonly time: Pick<AgreedClock, "now"> };
+  readonly isSystem: boolean;
+  readonly stored: Pick<StoredStream, "nodes" | "branches">;
+  readonly context: {
+    readonly mayTrimCatalogue: () => boolean;
+    readonly time: Pick<AgreedClock, "now">;
+    readonly outages: Pick<Outages, "need" | "lostMicrosSince">;
+    readonly consumerNodes: () => readonly string[];
+  };
 }
 
 /**
@@ -49,12 +60,16 @@ const catalogueSegments = 2;
 const checkMaxSegments = 1000;
 /** A trim of all records leaves a small segment. A queue that is often empty gets a new one only this often. */
 const trimmedSegmentMicros = 3_600e6;
+/** After a repair, a restore or a recovery, no record expires for this long, or for the retention age if that is less. */
+const branchGraceMicros = 86_400e6;
 const searchBytes = 64 << 10;
 const never = Number.POSITIVE_INFINITY;
 
 /** The conditions under which the next check can be skipped. */
 interface SkipUntil {
   readonly untilMicros: number;
+  /** When `untilMicros` was computed. A jump of the clocks counts as an outage, which ends when they are set back. */
+  readonly checkedMicros?: number;
   /** The first index of the active segment. If that changes, a check is due. */
   readonly newest: number | undefined;
   /** The high watermark at the last check. If set, any change of the high watermark makes a check due. */
@@ -93,10 +108,12 @@ export class StreamRetention {
     if (isCatalogue) return replica.storage.segmentSizes().length > catalogueSegments && context.mayTrimCatalogue();
     if (this.#mayDropTrimmed(replica, nowMicros)) return true;
     const { retentionBytes, retentionAgeS } = machine.facts.settings;
+    if (retentionAgeS > 0 && !this.#log.isSystem) context.outages.need();
     if (retentionBytes === 0 && (retentionAgeS === 0 || nowMicros === undefined)) return false;
     if (this.#log.isRetentionPaused) return false;
     const skip = this.#skip;
     if (skip === undefined || (nowMicros ?? 0) >= skip.untilMicros) return true;
+    if (nowMicros !== undefined && nowMicros < (skip.checkedMicros ?? 0) - clockToleranceMicros) return true;
     const segments = replica.storage.segmentSizes();
     if (skip.newest !== segments.at(-1)?.firstIndex || bytesOf(segments) >= skip.sizeBytes) return true;
     return skip.end !== undefined && skip.end !== replica.commit.offset;
@@ -120,8 +137,7 @@ export class StreamRetention {
     let skip: SkipUntil = { untilMicros: never, newest, sizeBytes };
     if (retentionAgeS > 0 && nowMicros === undefined) skip = { ...skip, untilMicros: 1 };
     else if (retentionAgeS > 0 && nowMicros !== undefined) {
-      const ageMicros = retentionAgeS * 1e6;
-      const retained = await this.#firstRetained(replica, segments, commit.offset, { nowMicros, ageMicros });
+      const retained = await this.#firstRetained(replica, segments, commit.offset, { nowMicros, retentionAgeS });
       if (retained === undefined) return { what: "all" };
       if (retained.at === segments.length) {
         const hasSnapshot = this.#log.logStart >= commit.offset && (await beginsWithSnapshot(replica));
@@ -129,13 +145,31 @@ export class StreamRetention {
       }
       base = Math.max(base, retained.at);
       const isLast = retained.at === segments.length - 1;
-      const untilMicros = retained.newestMicros + ageMicros;
-      skip = { untilMicros, newest, sizeBytes, ...(isLast ? { end: commit.offset } : {}) };
+      skip = {
+        untilMicros: retained.untilMicros,
+        checkedMicros: nowMicros,
+        newest,
+        sizeBytes,
+        ...(isLast ? { end: commit.offset } : {}),
+      };
     }
     const first = segments[base];
     if (base > 0 && first !== undefined) return await keepFrom(replica, first);
     this.#skip = skip;
     return { what: "all" };
+  }
+
+  /** Until when a record with this append time is kept, unless there is another outage. */
+  keptUntilMicros(appendTimeMicros: number, retentionAgeS: number): number {
+    const { stored, context } = this.#log;
+    const ageMicros = retentionAgeS * 1e6;
+    // A stream that waits for a repair or a recovery is unusable although its nodes may be up, which no outage records.
+    const graceMicros = branchedMicros(stored.branches ?? noBranches) - Math.max(ageMicros - branchGraceMicros, 0);
+    const sinceMicros = Math.max(appendTimeMicros, graceMicros);
+    // Groups and subscriptions stand still without `_consumers`.
+    return (
+      sinceMicros + ageMicros + context.outages.lostMicrosSince(sinceMicros, stored.nodes, context.consumerNodes())
+    );
   }
 
   /** Whether the files have records, all of them are trimmed, and they may be old enough. */
@@ -153,8 +187,8 @@ export class StreamRetention {
   }
 
   /**
-   * Finds the oldest segment that has an unexpired record. Returns its position in `segments` as `at`, and the append
-   * time of its newest record. If all records have expired, `at` is the number of segments. Returns undefined if the
+   * Finds the oldest segment that has an unexpired record. Returns its position in `segments` as `at`, and the time
+   * until which it is kept. If all records have expired, `at` is the number of segments. Returns undefined if the
    * segments have changed in the meantime. The times are read from the records themselves, because a removal can't be
    * undone and a segment's index file is only a cache.
    */
@@ -162,12 +196,11 @@ export class StreamRetention {
     replica: Replica,
     segments: readonly SegmentSize[],
     logEnd: number,
-    { nowMicros, ageMicros }: { nowMicros: number; ageMicros: number },
-  ): Promise<{ at: number; newestMicros: number } | undefined> {
-    const cutoffMicros = nowMicros - ageMicros;
+    { nowMicros, retentionAgeS }: { nowMicros: number; retentionAgeS: number },
+  ): Promise<{ at: number; untilMicros: number } | undefined> {
     let expired = 0;
     for (const [at, { firstIndex }] of segments.entries()) {
-      if (at === checkMaxSegments) return { at: expired, newestMicros: cutoffMicros };
+      if (at === checkMaxSegments) return { at: expired, untilMicros: nowMicros };
       const next = segments[at + 1];
       const end = next === undefined ? logEnd : await offsetOf(replica, next);
       if (end === undefined) return undefined;
@@ -183,10 +216,11 @@ export class StreamRetention {
         const seen = seenMicros === undefined ? undefined : this.#firstSeen?.get(firstIndex);
         newestMicros = Math.min(newestMicros, seen?.micros ?? never);
       }
-      if (newestMicros >= cutoffMicros) return { at: expired, newestMicros };
+      const untilMicros = this.keptUntilMicros(newestMicros, retentionAgeS);
+      if (untilMicros >= nowMicros) return { at: expired, untilMicros };
       expired = at + 1;
     }
-    return { at: segments.length, newestMicros: 0 };
+    return { at: segments.length, untilMicros: 0 };
   }
 
   /** Updates `#firstSeen`. A segment keeps its earlier time only if it has had no new record since the last check. */

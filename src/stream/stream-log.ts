@@ -38,6 +38,7 @@ import type { AgreedClock } from "./agreed-clock.ts";
 import { AppendTimes } from "./append-times.ts";
 import { type ArchiveReads, isBaseLogStart } from "./archived-log.ts";
 import { metaGroup } from "./meta-log.ts";
+import type { Outages } from "./outages.ts";
 import type { ProducerShares } from "./producer-shares.ts";
 import type { RecentBatches } from "./producers.ts";
 import type { Quotas } from "./quotas/quotas.ts";
@@ -70,6 +71,9 @@ export interface StreamContext {
   /** Receives the signs of writers: see `writer-timeouts.ts`. */
   readonly writers: { heard(log: StreamLog): void; appending(log: StreamLog, append: Promise<unknown>): void };
   readonly time: Pick<AgreedClock, "now">;
+  readonly outages: Pick<Outages, "need" | "lostMicrosSince" | "recordedMicrosSince">;
+  /** The nodes that hold `_consumers`. */
+  readonly consumerNodes: () => readonly string[];
   readonly mayTrimCatalogue: () => boolean;
   /** Resolves once this node has applied all committed changes of the catalogue. Fails without its leader. */
   readonly confirmCatalogue: () => Promise<void>;

@@ -9,6 +9,7 @@ import type { Fork } from "../model/fork.ts";
 import type { Lifetime } from "../model/lifetime.ts";
 import type { Quota } from "../model/quota.ts";
 import type { PrefixDefaults } from "../model/stream-settings.ts";
+import type { Uptime } from "../model/uptime.ts";
 import { decodeCompactStreams, encodeCompactStreams } from "./compact-streams.ts";
 import { type GatedFeature, gatedFeatures, storedFeatures, usedFeatures } from "./features.ts";
 import {
@@ -39,6 +40,7 @@ import { givenSettings, settingsMessage } from "./settings.ts";
 import { splitCreation } from "./split-creation.ts";
 import { decodeBranches, encodeBranches } from "./stored-branches.ts";
 import type { SoleVoter, StoredCreation, StoredStream } from "./stored-stream.ts";
+import { fromUptime, toUptime } from "./uptime.ts";
 
 export type { SoleVoter, StoredCreation, StoredStream };
 
@@ -76,6 +78,8 @@ export interface StoredCatalogue {
   readonly archiveClaimId?: string | undefined;
   /** The index of the last recovery or rebuild of the catalogue. Each starts a survey of the archive. */
   readonly shortenedIndex?: number;
+  /** Undefined until a stream ages, and after a checkpoint of an older leader. */
+  readonly uptime?: Uptime | undefined;
 }
 
 /** All of the catalogue but its streams. Immutable: a change creates a new object. */
@@ -182,6 +186,7 @@ export function encodeCatalogue({
   archiveClaimId = "",
   shortenedIndex = 0,
   creatorLevel = "",
+  uptime,
 }: StoredCatalogue): Catalogue {
   const isUsed = (feature: GatedFeature) => features.includes(feature);
   const needs = usedFeatures({ policy, tokens, features: gatedFeatures.filter(isUsed) });
@@ -195,6 +200,7 @@ export function encodeCatalogue({
     shortenedIndex: fromPosition(shortenedIndex),
     needs,
     creatorLevel,
+    uptime: uptime && toUptime(uptime),
     policy: policy && toPolicy(policy),
     tokens: [...(tokens?.values() ?? [])].map(toToken),
     defaults: [...defaults].map(([prefix, settings]) => ({ prefix, settings: settingsMessage(settings) })),
@@ -239,6 +245,7 @@ export function decodeCatalogue(catalogue: Catalogue): StoredCatalogue | undefin
     ...(catalogue.archiveId.length === 0 ? {} : { archiveId: new Uint8Array(catalogue.archiveId) }),
     ...(catalogue.archiveClaimId === "" ? {} : { archiveClaimId: catalogue.archiveClaimId }),
     ...(catalogue.shortenedIndex > 0n && { shortenedIndex: toPosition(catalogue.shortenedIndex, "shortened_index") }),
+    ...(catalogue.uptime && { uptime: fromUptime(catalogue.uptime) }),
     chosen: chosen ? fromChosen(chosen) : noneChosen,
     streams: catalogue.branches ? decodeBranches(entries, catalogue.branches) : entries,
   };

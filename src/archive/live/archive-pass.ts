@@ -202,16 +202,19 @@ export class ArchivePass {
     const baseOffset = this.#replica.storage.base.offset;
     if (list?.first === undefined || logStart >= baseOffset || logStart > list.first.offset) return undefined;
     const { retentionBytes, retentionAgeS } = settings;
-    const ageMicros = retentionAgeS * 1e6;
-    const cutoffMicros = retentionAgeS === 0 ? 0 : (this.#context.time.now()?.earliestMicros ?? 0) - ageMicros;
+    const nowMicros = this.#context.time.now()?.earliestMicros ?? 0;
+    const keptUntil = (micros: number) =>
+      retentionAgeS === 0
+        ? Number.POSITIVE_INFINITY
+        : this.#stream.log.retention.keptUntilMicros(micros, retentionAgeS);
     // rule count-bytes-once: segments that are both archived and local would count twice, and retention would keep less
     const endBytes = endOf(list).bytes + unarchivedBytesOf(this.#replica, list);
     const cutoffBytes = retentionBytes === 0 ? 0 : endBytes - retentionBytes;
     const isKept: IsPast = ({ offset, bytes, appendTimeMicros }) =>
-      offset > baseOffset || (bytes > cutoffBytes && appendTimeMicros >= cutoffMicros);
+      offset > baseOffset || (bytes > cutoffBytes && keptUntil(appendTimeMicros) >= nowMicros);
     const { end } = list.first.piece;
     if (isKept(end)) {
-      if (retentionAgeS > 0) this.#wakeAt(end.appendTimeMicros + ageMicros);
+      if (retentionAgeS > 0) this.#wakeAt(keptUntil(end.appendTimeMicros));
       return undefined;
     }
     if (this.#stream.log.isRetentionPaused) {

@@ -67,6 +67,9 @@ const quota = fc.tuple(tokenId, fc.nat(2)).map(([prefix, scale]) => ({
   maxRetentionAgeS: 4 * scale,
   maxRetentionBytes: 5 * scale,
 }));
+const span = fc
+  .tuple(time, time, nodes)
+  .map(([a, b, down]) => ({ startMicros: Math.min(a, b), endMicros: Math.max(a, b), down }));
 const kind = fc.constantFrom;
 
 export const change = fc.oneof(
@@ -83,6 +86,7 @@ export const change = fc.oneof(
     placements: fc.array(fc.record({ id, nodes, soleVoter: soleVoter.map((drawn) => ({ ...drawn })) })),
   }),
   fc.record({ kind: kind("featureUsed"), feature: fc.constantFrom("many_streams", "archive"), archiveClaimId: name }),
+  fc.record({ kind: kind("served"), spans: fc.array(span), nowMicros: time }),
   fc.record({ kind: kind("chosen"), added: nodes, removed: nodes, lostDisks: nodes }),
   fc.record({ kind: kind("defaultsSet"), prefix: name, settings: fc.constantFrom({}, { idleTtlS: 60 }) }),
   fc.record({ kind: kind("quotaSet"), quota }),

@@ -22,6 +22,7 @@ import { metaGroup } from "../../stream/meta-log.ts";
 import type { TransientFeature, UseFeature } from "../../wire/features.ts";
 import { localCopies } from "../local-copies.ts";
 import type { ClusterMetrics } from "../metrics.ts";
+import type { ReadinessCheck } from "../readiness.ts";
 
 /** The data folder is open. */
 interface Identified {
@@ -50,6 +51,7 @@ interface Serving extends Routing {
   readonly reconciler: Reconciler;
   readonly proposals: Proposals;
   readonly metrics: ClusterMetrics;
+  readonly readiness: Pick<ReadinessCheck, "leaderlessMs">;
 }
 
 /** Each getter returns undefined until the node has reached that stage. */

@@ -48,7 +48,7 @@ async function metaWith(steps: readonly { change: MetaChange; startsSegment?: bo
 
 test("each field of MetaChange has one row", () => {
   const fields = MetaChangeSchema.oneofs[0]?.fields.map(({ localName }) => localName);
-  const rows = Object.values(changeKinds).map(({ field }) => field);
+  const rows = Object.values(changeKinds).flatMap(({ field, hiddenIn }) => (hiddenIn ? [] : field));
   assert.deepEqual(rows.toSorted(), fields?.toSorted());
 });
 

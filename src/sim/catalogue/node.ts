@@ -262,6 +262,10 @@ export class CatalogueNode {
       },
       cluster: {
         mayTrimCatalogue: () => true,
+        isLed: () => nodes.some((node) => node.leads(metaGroup) && this.#reaches(node)),
+        isUp: () => true,
+        isOlder: () => false,
+        acceptsUptime: () => true,
         // Only a recovered stream asks, and none has a pause here.
         caughtUp: async () => {},
         // No only copy is repaired here.

@@ -151,7 +151,7 @@ export const lifecycle: Mutants = {
     {
       broken: "a leader deletes right after a stall",
       rule: "grace-after-stall",
-      instead: "return 0;",
+      instead: "const graceLeftMicros = 0;",
       fails: `${expiry} > a leader that was stalled`,
     },
     {

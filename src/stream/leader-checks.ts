@@ -1,0 +1,56 @@
+/**
+ * In a cluster, some streams expire only while they can get a leader:
+ * - A stream with one replica. An operator may be repairing it, and the recovery that follows a repair pauses the expiry
+ *   before the replica leads again.
+ * - An idle stream. Its nodes may be up, but without their copies, and then nobody could have used it.
+ * @module
+ */
+import { Semaphore } from "../base/semaphore.ts";
+import type { CatalogueView } from "../catalogue/catalogue.ts";
+
+export interface LeaderChecksOptions {
+  readonly meta: { readonly catalogue: CatalogueView };
+  /** Resolves once the stream has a leader. */
+  readonly wake: (id: number) => Promise<void>;
+  /** Whether this node has the whole of a closed stream, which it serves without a leader. */
+  readonly isClosedHere: (id: number) => boolean;
+}
+
+/** Each placement has its own limit, so that a node that is down doesn't delay the streams of the others. */
+const wakesPerPlacementMax = 16;
+
+export class LeaderChecks {
+  readonly #options: LeaderChecksOptions;
+  readonly #slots = new Map<string, Semaphore>();
+
+  constructor(options: LeaderChecksOptions) {
+    this.#options = options;
+  }
+
+  /** Whether the stream's expiry must wait for `confirm`. A stream without a placement is from a standalone node. */
+  isNeeded(id: number, end: "idle" | "fixed"): boolean {
+    const { meta, isClosedHere } = this.#options;
+    const stream = meta.catalogue.stream(id);
+    if (stream === undefined || stream.isDeleting || stream.fork?.isDraft) return false;
+    if (stream.nodes.length > 1) return end === "idle" && !isClosedHere(id);
+    return !stream.nodes.some((node) => meta.catalogue.facts.chosen.removed.includes(node));
+  }
+
+  /** Fails if the stream needs a leader, and finds none. */
+  async confirm(id: number, end: "idle" | "fixed"): Promise<void> {
+    try {
+      if (this.isNeeded(id, end)) await this.#options.wake(id);
+    } catch (error) {
+      if (this.isNeeded(id, end)) throw error;
+    }
+  }
+
+  /** Like `confirm`, for work in the background. */
+  async confirmInTurn(id: number, end: "idle" | "fixed"): Promise<void> {
+    const placement = this.#options.meta.catalogue.nodesOf(id).join();
+    const slots = this.#slots.get(placement) ?? new Semaphore(wakesPerPlacementMax);
+    this.#slots.set(placement, slots);
+    await slots.acquire();
+    await this.confirm(id, end).finally(() => slots.release());
+  }
+}

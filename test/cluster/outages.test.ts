@@ -42,10 +42,13 @@ for (const [kind, nodes] of [
       await untilAgeingHasRun(node);
       assert.deepEqual(await namesAt(node), ["chat", "jobs"]);
       const group = await runCli(node.url, ["groups", "show", "jobs", "workers", "--json"]);
-      assert.equal(JSON.parse(group.stdout).lag, jobs.length);
+      assert.equal(JSON.parse(String(group.stdout)).lag, jobs.length);
       const keptForMs = Number((await describe(node, "chat")).keptUntil?.seconds) * 1000 - Date.now() - 72 * 3_600_000;
       assert.ok(keptForMs > 23.9 * 3_600_000 && keptForMs <= 24 * 3_600_000, `the chat is kept for ${keptForMs} ms`);
-      assert.match((await runCli(node.url, ["cluster", "status"])).stdout, /unavailable for up to 3 d .*\n?.*catch up/);
+      assert.match(
+        String((await runCli(node.url, ["cluster", "status"])).stdout),
+        /unavailable for up to 3 d .*\n?.*catch up/,
+      );
     });
   });
 }

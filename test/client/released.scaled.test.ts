@@ -19,6 +19,7 @@ import {
 import { waitMaxMs } from "../support/until.ts";
 
 const program = path.join("test", "client", "support", "released-program.ts");
+const reasonsFile = path.join("src", "wire", "gen", "tailrace", "v1", "error_pb.ts");
 
 /** Types whose values a program writes. The current client must accept each value that the release accepted. */
 const written = [
@@ -39,7 +40,7 @@ for (const commit of variantsOf([fifthReleasedCommit, fourthReleasedCommit, seco
       fs.copyFileSync(path.join(repository, program), path.join(released, program));
     });
 
-    test("has no export, option or member that the current client lacks", { timeout: 300_000 }, () => {
+    test("has no export, option or member that the current client lacks", { timeout: 300_000 }, (t) => {
       const current = entriesOf(repository);
       const exported = [...entriesOf(released)].map(([entry, file], at) => {
         const now = current.get(entry) ?? assert.fail(`the package has lost the entry ${entry}`);
@@ -49,12 +50,20 @@ for (const commit of variantsOf([fifthReleasedCommit, fourthReleasedCommit, seco
         export type { ${[...new Set(names)].map((name) => `${name} as ${name}${at}`).join()} } from "${now}";
         export type Values${at} = Fits<keyof typeof import("${file}"), keyof typeof import("${now}")>;`;
       });
+      // A new reason widens the errors that callbacks get. That breaks no program, which has only one copy of the type.
+      const [reasons, oldReasons] = [path.join(released, reasonsFile), path.join(released, `${reasonsFile}.old.ts`)];
+      fs.renameSync(reasons, oldReasons);
+      t.after(() => fs.renameSync(oldReasons, reasons));
+      fs.copyFileSync(path.join(repository, reasonsFile), reasons);
       const checks = `
+      import type { Reason as OldReason } from "${oldReasons}";
+      import type { Reason as NewReason } from "${reasons}";
       import type * as Old from "./src/client/index.ts";
       import type * as New from "${path.join(repository, "src/client/index.ts")}";
       type Fits<Part extends Whole, Whole> = [Part, Whole];
       ${exported.join("\n")}
       export type Checks = [
+        Fits<keyof typeof OldReason, keyof typeof NewReason>,
         ${written.map((type) => `Fits<Old.${type}, New.${type}>,`).join("\n")}
         ${[...written, ...given, "ConnectOptions", "AppenderOptions<never>", "FollowOptions"]
           .map((type) => `Fits<keyof Old.${type}, keyof New.${type}>,`)

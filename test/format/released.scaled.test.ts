@@ -39,8 +39,6 @@ import { until } from "../support/until.ts";
 const archives = fileURLToPath(new URL("./released/", import.meta.url));
 const canUnpack = spawnSync("tar", ["--version"]).status === 0;
 const peerPorts = [21511, 21512, 21513];
-/** The stored chat has an idle lifetime of five years. */
-const chatKeptUntilMs = Date.parse("2032-01-01");
 
 for (const commit of releasedCommits) {
   const opensAll = isLong || commit === releasedCommits.at(-1);
@@ -198,7 +196,6 @@ for (const commit of releasedCommits) {
         const token = await signWith(keys.key, { subject: "alice" });
         await using tailrace = connect(node.url, { token, http: http2({ ca }) });
         await assert.rejects(tailrace.stream("users/bob/notes").create(), { code: Code.PermissionDenied });
-        if (Date.now() > chatKeptUntilMs) return;
         const transport = new TailraceChatTransport({ tailrace, prefix: "users/alice/" });
         assert.equal(await chatLines(transport), fs.readFileSync(path.join(root, "users.chat"), "utf8"));
       });

@@ -56,7 +56,7 @@ function factsOf(detail: ErrorDetail): ErrorFacts {
     ...(field === "" ? {} : { field }),
     ...(retryAfterMs === undefined ? {} : { retryAfterMs }),
     ...(leader === undefined ? {} : { leader: { nodeId: leader.nodeId, url: leader.url } }),
-    ...(detail.stamp === "" ? {} : { stamp: detail.stamp }),
+    ...(detail.stamp === undefined ? {} : { stamp: detail.stamp }),
     ...(detail.needsArchive && { needsArchive: true }),
     ...(limit === undefined
       ? {}

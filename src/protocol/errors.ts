@@ -235,7 +235,7 @@ function fromFacts(facts: ErrorFacts) {
     writerSequence: facts.writerSequence,
     closeReason: fromCloseReason(facts.closeReason),
     ...(facts.branches && { branches: facts.branches.map(branchMessage) }),
-    stamp: facts.stamp ?? "",
+    stamp: facts.stamp,
     needsArchive: facts.needsArchive ?? false,
     producer: producer && { ...producer, sequence: fromPosition(producer.sequence) },
     settings: settings && settingsMessage(settings),

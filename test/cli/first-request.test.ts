@@ -142,7 +142,7 @@ test("a deletion whose response is lost succeeds", options, async () => {
 });
 
 test("a change that isn't safe to repeat says that it may have taken effect", options, async () => {
-  using first = await failingAddress("fenced");
-  const { code, stderr } = await runCli(first.servers, ["streams", "fence", "fenced", "token"]);
+  using first = await failingAddress("changed");
+  const { code, stderr } = await runCli(first.servers, ["streams", "set", "changed", "--retention-age", "1h"]);
   assert.match(`${code} ${stderr}`, /^3 .*may have taken effect/);
 });

@@ -44,13 +44,18 @@ test("a late commit doesn't undo a rewind that another leader has served", optio
   }),
 );
 
-/** Runs a command whose first address holds its request, and delivers that after `change`. */
+/**
+ * Runs a command, and delivers its held requests after `change`. Its first address holds the try that asks for an id or a
+ * stamp, and its second the try that has one.
+ */
 async function held(method: string, command: string, change: () => Promise<unknown>): Promise<number | null> {
-  using proxy = await startHoldingProxy(cluster.node(3).url, "h2");
-  const servers = `${proxy.url},${cluster.node(1).url}`;
-  const { code } = await proxy.holding(method, () => runCli(servers, command.split(" ")));
+  using first = await startHoldingProxy(cluster.node(3).url, "h2");
+  using second = await startHoldingProxy(cluster.node(3).url, "h2");
+  const run = () => runCli([first.url, second.url, cluster.node(1).url].join(), command.split(" "), Buffer.from("1"));
+  const { code } = await first.holding(method, () => second.holding(method, run, 1));
   await change();
-  await proxy.release();
+  await first.release();
+  if (second.methods.filter((each) => each === method).length > 1) await second.release();
   return code;
 }
 
@@ -61,16 +66,17 @@ for (const [method, command] of Object.entries({
   TrimStream: "streams trim TrimStream 8",
   CloseStream: "streams close CloseStream",
   DeleteStream: "streams rm DeleteStream",
+  Append: "append Append --close",
 })) {
   test(`a late "tailrace ${command}" spares the next stream of the name`, options, async () => {
     await fill(method);
-    const replace = () =>
-      call("StreamService/DeleteStream", { name: method })
-        .catch(() => {})
-        .then(() => fill(method));
+    const replace = async () => {
+      if (method !== "DeleteStream") await call("StreamService/DeleteStream", { name: method });
+      await fill(method);
+    };
     assert.equal(await held(method, command, replace), 0);
     assert.equal((await fill(method)).startOffset, "10");
-    assert.equal((await call("StreamService/GetStream", { name: method })).stream.logStart ?? "0", "0");
+    assert.equal((await call("StreamService/TrimStream", { name: method })).logStart ?? "0", "0");
   });
 }
 
@@ -80,7 +86,7 @@ test("an operator's change that names nothing is not repeated", options, async (
     SetDefaults: "streams defaults set d/ --retention-age 1h",
     AddVoter: "cluster add a",
   })) {
-    assert.notEqual(await held(method, command, async () => {}), 0, method);
+    assert.equal(await held(method, command, async () => {}), 3, method);
   }
 });
 

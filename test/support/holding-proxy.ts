@@ -14,10 +14,10 @@ export interface HoldingProxy extends Disposable {
   /** The names of the RPCs that have arrived, held or not. */
   readonly methods: string[];
   /**
-   * Runs a call, and holds every other request of an RPC, beginning with the first. Their connections break, so each of
+   * Runs a call, and holds every other request of an RPC, after `passed` of them. Their connections break, so each of
    * the caller's tries is held once, and then repeated.
    */
-  holding<T>(method: string, call: () => Promise<T>): Promise<T>;
+  holding<T>(method: string, call: () => Promise<T>, passed?: number): Promise<T>;
   /** Delivers the held requests, and resolves with their statuses. */
   release(): Promise<number[]>;
 }
@@ -32,6 +32,7 @@ export async function startHoldingProxy(
   const sockets = new Set<net.Socket>();
   let holds: { readonly method: string; count: number } | undefined;
   const serve = async (request: http.IncomingMessage, response: http.ServerResponse) => {
+    if (request.url?.endsWith("/AppendStream")) return passOverHttp2(upstream, request, response);
     const body = Buffer.from(await arrayBuffer(request));
     const method = request.url?.split("/").at(-1) ?? "";
     const headers = Object.entries(request.headers).filter(([name]) =>
@@ -40,7 +41,7 @@ export async function startHoldingProxy(
     const deliver = () =>
       fetch(`${upstream}${request.url}`, { method: "POST", headers: headers as [string, string][], body });
     methods.push(method);
-    if (holds?.method === method && holds.count++ % 2 === 0) {
+    if (holds?.method === method && holds.count++ >= 0 && holds.count % 2 === 1) {
       held.push(deliver);
       for (const socket of protocol === "h2" ? sockets : [request.socket]) socket.destroy();
       return;
@@ -57,8 +58,8 @@ export async function startHoldingProxy(
   return {
     url: await listen(server),
     methods,
-    async holding(method, call) {
-      holds = { method, count: 0 };
+    async holding(method, call, passed = 0) {
+      holds = { method, count: -passed };
       return await call().finally(() => {
         holds = undefined;
       });
@@ -78,4 +79,15 @@ export async function startHoldingProxy(
       server.close();
     },
   };
+}
+
+/** `fetch` can't stream a request. Only for calls that succeed. */
+function passOverHttp2(upstream: string, request: http.IncomingMessage, response: http.ServerResponse): void {
+  const session = http2.connect(upstream).on("error", () => {});
+  const call = session.request(request.headers).on("error", () => {});
+  call.on("response", (headers) => response.writeHead(200, { "content-type": headers["content-type"] }));
+  request
+    .pipe(call)
+    .on("close", () => session.close())
+    .pipe(response);
 }

@@ -182,6 +182,8 @@ export class Appender<B extends AppendBatch = AppendBatch> {
   #streamId: bigint | undefined;
   /** The next request is the first of its call, and must name the stream. */
   #isFirst = true;
+  /** Whether the current call is an `Append`. */
+  #isUnary = false;
   /** Whether a call was retried with a new credential since the last response. */
   #wasRenewed = false;
   /** Whether a node has failed while the client had another one. */
@@ -354,9 +356,13 @@ export class Appender<B extends AppendBatch = AppendBatch> {
     this.#requests = requests;
     this.#isFirst = true;
     this.#sent = 0;
+    this.#isUnary = this.#closesByName(this.#inFlight[0]);
     this.#sendMore();
     try {
-      for await (const { appended } of this.#client.log.appendStream(requests, { signal })) this.#onResponse(appended);
+      const responses = this.#isUnary
+        ? this.#unary(requests, signal)
+        : this.#client.log.appendStream(requests, { signal });
+      for await (const { appended } of responses) this.#onResponse(appended);
       const isAnswered = this.#inFlight.every(({ isSent }) => !isSent);
       if (isAnswered && (this.#isFinished || this.#requests !== requests)) return undefined;
       const message = "the node ended the call before acknowledging all batches";
@@ -370,12 +376,36 @@ export class Appender<B extends AppendBatch = AppendBatch> {
     }
   }
 
+  /** Whether a late try of this batch could close the next stream of the name. Only `Append` has a guard against that. */
+  #closesByName(inFlight: InFlight<B> | undefined): boolean {
+    return Boolean(inFlight?.batch.close && inFlight.producer && !(this.#streamId ?? this.#options.streamId));
+  }
+
+  async *#unary(requests: AsyncIterable<AppendStreamRequest>, signal: AbortSignal) {
+    for await (const { $typeName: _, ...request } of requests) {
+      const sending = this.#client.log.append(request, { signal });
+      const appended = await sending.catch((error) => {
+        this.#streamId ??= marksOf(toRequestError(error)).streamId;
+        throw error;
+      });
+      yield { appended };
+    }
+  }
+
   /** Writes as many batches as the limit allows, and closes the sending side after the last one. */
   #sendMore(): void {
     if (this.#requests === undefined) return;
     const wasWaiting = this.#sent > 0;
-    for (const inFlight of this.#inFlight.slice(this.#sent, this.#sentMax)) this.#request(this.#requests, inFlight);
-    if (this.#isFinished && this.#sent === this.#inFlight.length) this.#requests.close();
+    const requests = this.#requests;
+    for (const inFlight of this.#inFlight.slice(this.#sent, this.#sentMax)) {
+      // A close by name is a call of its own. If batches precede it, their responses supply the stream's id instead.
+      const closesByName = this.#closesByName(inFlight);
+      if (!closesByName || this.#isUnary) this.#request(requests, inFlight);
+      if (!closesByName) continue;
+      this.#endCall();
+      break;
+    }
+    if (this.#isFinished && this.#sent === this.#inFlight.length) requests.close();
     if (!wasWaiting) this.#watch();
   }
 

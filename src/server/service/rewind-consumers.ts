@@ -26,7 +26,11 @@ export async function rewindAtLeader(api: ApiContext, ends: NewEnds, requester: 
   const consumers = await openStreams(api).find(consumersName, undefined, requester);
   await consumers.atLeader<unknown>({
     verb: "move consumers back in stream",
-    here: (log) => api.push.rewind(log, ends),
+    async here(log) {
+      // A late try would move back the consumers of the records that were appended since.
+      openStreams(api).stamps.replace(requester.stamp, log, "consumers rewind");
+      return await api.push.rewind(log, ends);
+    },
     there: forwardedUnchanged(method, create(method.input, { endOffsets })),
     repeats: true,
     isRead: true,

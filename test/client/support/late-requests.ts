@@ -3,9 +3,12 @@
  * cluster.
  * @module
  */
+
 import assert from "node:assert/strict";
+import { forgetProducers } from "../../../src/client/append/producer-pool.ts";
 import { connect, type Stream, type Tailrace, text } from "../../../src/client/index.ts";
 import { type HoldingProxy, startHoldingProxy } from "../../support/holding-proxy.ts";
+import { until } from "../../support/until.ts";
 
 export interface Scene {
   readonly name: string;
@@ -19,11 +22,11 @@ export interface Scene {
 }
 
 const ten = Array.from({ length: 10 }, (_, at) => ({ value: `${at}` }));
-let streams = 0;
+let scenes = 0;
 
 /** @param lateUrl The node that gets the held requests. */
 export async function inScene(lateUrl: string, url: string, run: (scene: Scene) => Promise<void>): Promise<void> {
-  const name = `late/${streams++}`;
+  const name = `late/${scenes++}`;
   const alone = { resolver: async function* () {} };
   using proxy = await startHoldingProxy(lateUrl);
   await using far = connect(proxy.url, alone);
@@ -44,12 +47,14 @@ function sparesSuccessor(method: string, call: (scene: Scene) => Promise<unknown
     const { proxy, stream, near, name } = scene;
     await stream.appendAll(ten);
     await proxy.holding(method, () => call(scene));
+    // The next writer is in another process. One in this process would fence the late producer off.
+    forgetProducers();
     await stream.delete();
     await stream.appendAll(ten);
     await proxy.release();
     assert.equal((await stream.append("open, and without a fence")).offset, 10);
-    assert.equal((await stream.describe())?.startOffset, 0);
-    const { consumers } = near.services;
+    const { consumers, streams } = near.services;
+    assert.equal((await streams.trimStream({ name })).logStart, 0n);
     assert.deepEqual((await consumers.listCursors({ stream: name })).cursors, []);
     assert.deepEqual((await consumers.listGroups({ stream: name })).groups, []);
   };
@@ -161,7 +166,7 @@ export const lateRequests: Record<string, (scene: Scene) => Promise<void>> = {
     await stream.appendAll(ten);
     assert.equal((await late.append("new")).offset, 10);
     await late.trim(8);
-    assert.equal((await late.describe())?.startOffset, 8);
+    await until(async () => (await late.describe())?.startOffset === 8);
     await late.delete();
     await late.create();
     assert.equal((await late.close()).nextOffset, 0);

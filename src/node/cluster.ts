@@ -27,7 +27,7 @@ import type { NodeContext } from "./context.ts";
 import { whyNotStandalone } from "./health.ts";
 import { warnOfUsage } from "./log-texts.ts";
 import type { Ports } from "./ports.ts";
-import type { Storage } from "./storage.ts";
+import { lastAppendMicros, type Storage } from "./storage.ts";
 
 /** The streams as the local disk has them. In a cluster, they may be outdated. */
 export interface Catalogue {
@@ -40,6 +40,8 @@ export interface Catalogue {
 export async function openCatalogue(context: NodeContext, ports: Ports, { folder }: Storage): Promise<Catalogue> {
   const { host, options, logger, status, limits, defaults, createOnAppend, archive, disposal } = context;
   if (!ports.peers) await Promise.all([checkNotOutdated(context, folder), checkAwaitsNobody(context, folder)]);
+  // An election would append.
+  const lastActiveMicros = lastAppendMicros(folder);
   const replicating = ports.peers && (await join(ports.peers, folder, ports));
   const useFeature: UseFeature = (feature, action) =>
     replicating
@@ -52,6 +54,7 @@ export async function openCatalogue(context: NodeContext, ports: Ports, { folder
     clock: host.clock,
     broken: context.fault.raise,
     useFeature,
+    lastActiveMicros,
     warn: (text) => logger.warn(text),
     acceptsCalls: ports.api.acceptsCalls,
     backlog: {

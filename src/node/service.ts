@@ -34,7 +34,7 @@ import type { GuardedStreams } from "./policy.ts";
 import type { Ports } from "./ports.ts";
 import { startPurges } from "./purges.ts";
 import { startPush } from "./sender.ts";
-import type { Storage } from "./storage.ts";
+import { lastAppendMicros, type Storage } from "./storage.ts";
 
 export interface Service extends Pick<TailraceNode, "app" | "url" | "addresses" | "ready" | "failed"> {
   /** Undefined for a standalone node. */
@@ -124,11 +124,10 @@ function startScrubber(
 
 /** Warns of a wrong clock and of a full disk. */
 function startWatches({ host, logger, disposal }: NodeContext, folder: DataFolder, streams: LocalStreams): void {
-  let latestMicros = 0;
+  let latestMicros = lastAppendMicros(folder);
   const appended = (id: number) => {
     latestMicros = Math.max(latestMicros, folder.log(id)?.durableEnd.appendTimeMicros ?? 0);
   };
-  for (const id of folder.groups()) appended(id);
   disposal.defer("background", folder.onCommit(appended));
   const clockWatch = new ClockWatch({
     clock: host.clock,

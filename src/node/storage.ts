@@ -58,3 +58,10 @@ async function checkCapacity({ host, options, logger, limits, budgets, log, data
     if (lack !== undefined) logger.warn(`${lack.why}. ${lack.todo}`);
   }
 }
+
+/** The time of the newest batch in any log, or 0. */
+export function lastAppendMicros(folder: DataFolder): number {
+  let micros = 0;
+  for (const id of folder.groups()) micros = Math.max(micros, folder.log(id)?.durableEnd.appendTimeMicros ?? 0);
+  return micros;
+}

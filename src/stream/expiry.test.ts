@@ -60,7 +60,7 @@ class Leader {
     const leaderChecks = nodes.length > 0 ? new LeaderChecks({ meta, wake, isClosedHere: () => false }) : undefined;
     this.#start = () => {
       const warn = (text: string) => this.warnings.push(text);
-      const outages = new Outages({ ...shared, cluster, warn, isServing: () => this.leads });
+      const outages = new Outages({ ...shared, cluster, warn, lastActiveMicros: 0, isServing: () => this.leads });
       const remove = () => append({ kind: "deleted", id });
       this.outages = outages;
       this.#expiry = new Expiry({ ...shared, renewals, outages, leaderChecks, remove });

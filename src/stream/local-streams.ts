@@ -81,6 +81,8 @@ export interface StreamsOptions extends FirstStart {
   /** Called if changes to the catalogue can't be applied. The node must exit. */
   readonly broken: (error: unknown) => void;
   readonly useFeature: UseFeature;
+  /** See `OutagesOptions`. */
+  readonly lastActiveMicros?: number;
   /** Receives a line for the log after a long outage. */
   readonly warn?: (text: string) => void;
   /** Time counts toward writer timeouts, idle lifetimes and retention only while this is true. Default: always. */
@@ -166,9 +168,9 @@ export class LocalStreams implements Streams<LocalStream> {
     const streams = () => this.#byName.values();
     const defaultsOf = (name: string) => this.#settingsOf(name, {});
     this.quotas = new Quotas({ clock, time, streams, defaultsOf, catalogue: () => meta.catalogue });
-    const { acceptsCalls = () => true, warn = () => {} } = options;
+    const { acceptsCalls = () => true, warn = () => {}, lastActiveMicros = 0 } = options;
     const isServing = () => acceptsCalls() && (cluster?.isLed() ?? true);
-    this.outages = new Outages({ meta, clock, time, isServing, cluster, warn, failed });
+    this.outages = new Outages({ meta, clock, time, isServing, lastActiveMicros, cluster, warn, failed });
     this.#context = {
       logs,
       limits,
@@ -219,7 +221,6 @@ export class LocalStreams implements Streams<LocalStream> {
     this.#byName.set(meta.state.name, metaStream(meta, this.#context));
     this.#allowDormancy();
     for (const stored of meta.catalogue.streams()) this.#add(stored);
-    if (meta.catalogue.facts.uptime === undefined) this.outages.servedAt(lastActiveMicros(streams()));
     this.#names = new SortedNames([...this.#byName.values()].filter(({ log }) => !log.isDraft));
     this.quotas.catalogueChanged();
     meta.follow({
@@ -645,17 +646,6 @@ function metaStream(meta: MetaLog, context: StreamContext): LocalStream {
   const log = new StreamLog(stored, meta.state, context);
   log.attach(meta.replica);
   return new LocalStream(log);
-}
-
-/** The last creation, renewal or append. `_meta` is left out, because an election of this start may have written to it. */
-function lastActiveMicros(streams: Iterable<LocalStream>): number {
-  let micros = 0;
-  for (const { log } of streams) {
-    const { createdMicros, lifetime } = log.stored;
-    const appendedMicros = log.replica?.storage.durableEnd.appendTimeMicros ?? 0;
-    if (!log.isCatalogue) micros = Math.max(micros, createdMicros, lifetime?.renewedMicros ?? 0, appendedMicros);
-  }
-  return micros;
 }
 
 function extentOf(log: StreamLog, closedEnd: number) {

@@ -29,6 +29,8 @@ export interface OutagesOptions {
   readonly meta: Pick<MetaLog, "catalogue" | "append" | "replica">;
   readonly clock: Clock;
   readonly time: Pick<AgreedClock, "now">;
+  /** The last append in the data folder before this start, or 0. The uptime begins there if it has no record yet. */
+  readonly lastActiveMicros: number;
   /** Whether this node accepts calls, and knows a leader of the catalogue. */
   readonly isServing: () => boolean;
   /** Undefined on a standalone node. */
@@ -77,19 +79,15 @@ export class Outages {
   readonly #timer: Timer;
 
   constructor(options: OutagesOptions) {
-    const { clock } = options;
+    const { clock, lastActiveMicros: micros } = options;
     this.#options = options;
     this.#startedMs = clock.monotonicMs();
+    if (micros > 0) this.#spans.push({ startMicros: micros, endMicros: micros, down: [] });
     this.#timer = every(clock, checkEveryMs, () => this.#check());
   }
 
   stop(): void {
     this.#timer.cancel();
-  }
-
-  /** Notes the last sign of life in a data folder that has no record. 0 stands for none. */
-  servedAt(micros: number): void {
-    if (micros > 0) this.#spans.unshift({ startMicros: micros, endMicros: micros, down: [] });
   }
 
   /** Begins the record, because a stream has an idle lifetime or a retention by age. */

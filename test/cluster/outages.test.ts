@@ -8,6 +8,9 @@ import { runCli } from "../support/cli.ts";
 import { type Cluster, patientArgs } from "../support/cluster.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { variantsOf } from "../support/long.ts";
+import { fifthReleasedCommit, needsRelease, releasedCommits } from "../support/released.ts";
+import { releasedProgram } from "../support/released-program.ts";
 import { withVariables } from "../support/s3-servers.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
@@ -94,6 +97,43 @@ test("a stream doesn't age while its only node, or the cluster's majority, is do
     await until(async () => !(await namesAt(node)).includes(chat) && (await describe(node, queue)).logStart > 0n);
   });
 });
+
+test("a cluster of 0.4.0 that is stopped on Friday keeps its data if it is upgraded on Monday", {
+  timeout,
+  ...needsRelease(fifthReleasedCommit),
+}, async () => {
+  const { program, setHours } = shiftedProgram();
+  await withCluster({ nodes: 3, program: releasedProgram(fifthReleasedCommit), args }, async (cluster) => {
+    const node = cluster.node("a");
+    await create(node, "chat", { idleTtlS: dayS });
+    await create(node, "jobs", { retentionAgeS: 2n * dayS });
+    await cluster.end("SIGTERM");
+    setHours(72);
+    await Promise.all(cluster.nodes.map((each) => each.restart({ program })));
+    await untilAgeingHasRun(node);
+    assert.equal((await describe(node, "jobs")).logStart, 0n);
+    assert.ok(Number((await describe(node, "chat")).keptUntil?.seconds) * 1000 > Date.now() + 95 * 3_600_000);
+  });
+});
+
+for (const commit of variantsOf(releasedCommits)) {
+  test(`the record of outages doesn't rule out a downgrade to ${commit}`, {
+    timeout,
+    ...needsRelease(commit),
+  }, async () => {
+    const { program, setHours } = shiftedProgram();
+    await withCluster({ nodes: 1, standalone: true, program }, async (cluster) => {
+      const node = cluster.node("a");
+      await create(node, "jobs", { retentionAgeS: 2n * dayS });
+      await cluster.end("SIGTERM");
+      setHours(1);
+      await cluster.start();
+      await untilLogged(cluster, /streams were unavailable/);
+      await node.restart({ program: releasedProgram(commit) });
+      assert.equal((await describe(node, "jobs")).highWatermark, BigInt(jobs.length));
+    });
+  });
+}
 
 function shiftedProgram() {
   const file = path.join(temporaryFolder(), "hours");

@@ -281,6 +281,8 @@ describe("a group", () => {
     await append(stream, "a", "b", "c", "d", "e");
     const { leaseId } = await receive(stream, { maxRecords: 2 });
     await ask(any(), "StreamService/TrimStream", { name: stream, logStart: "4" });
+    // The two leased records still count as open.
+    assert.equal((await groupOf(stream))?.["deleted"], "2");
     await change("ReleaseRecords", stream, leaseId, ["0", "1"]);
     assert.deepEqual((await receive(stream)).records, ["4 e"]);
     assert.equal((await groupOf(stream))?.["deleted"], "4");

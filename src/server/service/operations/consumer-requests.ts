@@ -197,6 +197,7 @@ interface ConsumerMessage {
   readonly stream: string;
   readonly streamId: bigint;
   lag?: bigint | undefined;
+  deleted?: bigint;
 }
 
 /**
@@ -220,6 +221,8 @@ export async function addLag<T extends ConsumerMessage>(
     const { nextOffset, open } = progressOf(consumer);
     const next = Math.max(Number(nextOffset), Number(stream.logStart));
     consumer.lag = fromPosition(open + Math.max(Number(stream.highWatermark) - next, 0));
+    // A group itself counts them only when a worker next asks for records.
+    if (consumer.deleted !== undefined) consumer.deleted += fromPosition(next) - nextOffset;
   }
 }
 

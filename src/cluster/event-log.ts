@@ -4,6 +4,7 @@
  * @module
  */
 import type { Logger } from "pino";
+import { repairStep } from "../model/repair-advice.ts";
 import type { Effect, RaftEvent } from "../raft/effects.ts";
 
 interface LogLine {
@@ -54,17 +55,26 @@ const lines: Partial<Record<RaftEvent, LogLine>> = {
   },
 };
 
-/** Logs the notable events among a step's effects. @param describe Describes a stream, given its id. */
-export function logRaftEvents(
-  effects: readonly Effect[],
-  logger: Logger,
-  describe: (streamId: number) => string,
-): void {
+export interface EventLogContext {
+  readonly logger: Logger;
+  readonly dataFolder: string;
+  readonly describe: (streamId: number) => string;
+  /** Whether no other voter has the stream, and no observer runs. */
+  readonly isOnlyCopy: (streamId: number) => boolean;
+}
+
+/** Logs the notable events among a step's effects. */
+export function logRaftEvents(effects: readonly Effect[], context: EventLogContext): void {
+  const { logger, dataFolder: folder, describe, isOnlyCopy } = context;
   for (const effect of effects) {
     if (effect.kind !== "event") continue;
     const line = lines[effect.event];
     if (!line) continue;
     const { group: streamId, term } = effect;
-    logger[line.level]({ streamId, term }, `The log of ${describe(streamId)} ${line.what}`);
+    const needsOperator = effect.event === "found its log corrupt" && isOnlyCopy(streamId);
+    const what = needsOperator
+      ? `is corrupt on this node, and no other running node has a copy: ${repairStep({ folder })}`
+      : line.what;
+    logger[line.level]({ streamId, term }, `The log of ${describe(streamId)} ${what}`);
   }
 }

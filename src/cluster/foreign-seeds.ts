@@ -12,10 +12,10 @@ const namesMax = 3;
 
 const olderHint =
   "That cluster is older. If this one has replaced it after a repair or a restore, stop that node, move its data folder away, and start it " +
-  "with an empty one. Otherwise, correct --seeds";
+  "with an empty one. Keep the old folder, which may have other records. Otherwise, correct --seeds";
 const replacedHint =
   "That cluster is newer. If it comes from a repair or a restore, it has replaced this one: stop this node, move its data folder away, " +
-  "and start it with an empty one. Don't repair again. Otherwise, correct --seeds, or start the other node with its folder of this cluster. " +
+  "and start it with an empty one. Keep the old folder, which may have other records. Don't repair again. Otherwise, correct --seeds, or start the other node with its folder of this cluster. " +
   "If it has none, start it with an empty data folder, and keep its old one";
 
 /** Says which seeds are wrong, and what to do. Undefined if there are none. */

@@ -35,7 +35,7 @@ export function localCopies(
     if (!isAsked && !withAll) continue;
     copies.push(log.corruption === undefined ? copy : { ...copy, isCorrupt: true });
   }
-  return { disk: `${node}/${disk}`, copies };
+  return { disk: `${node}/${disk}`, copies, dataFolder: folder.path };
 }
 
 function loadedCopy(g: Group, { durableEnd }: GroupLog): StreamCopy {

@@ -70,6 +70,21 @@ describe("a stream is lost if no copy can win an election", () =>
       copies: [copy(a, three), blank("d/14/0", three)],
       expected: { best: a },
     },
+    {
+      name: "the only voter is corrupt, so no observer may replace it",
+      copies: [copy(a, [a], { isCorrupt: true, isLed: true }), copy(o, [a])],
+      expected: { best: a, toRepair: "a" },
+    },
+    {
+      name: "all voters are corrupt",
+      copies: three.map((voter) => copy(voter, three, { isCorrupt: true })),
+      expected: { best: a, toRepair: "a" },
+    },
+    {
+      name: "corrupt voters can still repair themselves from an intact one",
+      copies: three.map((voter) => copy(voter, three, voter === e ? {} : { isCorrupt: true })),
+      expected: undefined,
+    },
     { name: "one copy was repaired", copies: [copy(a, three), copy(d, three), repaired(e, 30)], expected: undefined },
     {
       name: "two copies were repaired",

@@ -56,19 +56,33 @@ export function findLosses(seen: CopiesSeen): Losses {
   for (const stream of seen.streams) {
     const reported = copiesOf.get(stream.id) ?? [];
     const canLead = canElect(reported) || canElect([...reported, ...expectedCopies(stream, reported, seen)]);
+    const corrupt = canLead ? corruptCandidate(reported) : undefined;
     if (!canLead || chosenCopy(stream, reported)) lost.push(lossOf(stream, reported, seen));
+    else if (corrupt) lost.push(awaitingRepair(stream, corrupt, reported));
     else if (stream.soleVoter?.replica) resumed.push(stream);
   }
   return { lost: lost.sort((a, b) => (a.stream.creation.name < b.stream.creation.name ? -1 : 1)), resumed };
 }
 
 function canElect(copies: readonly StreamCopy[]): boolean {
-  const hasVoteOf = (candidate: StreamCopy, voter: ReplicaId) =>
-    copies.some((copy) => isNamed(copy, voter) && lead(candidate, copy) >= 0);
-  return copies.some(
-    (copy) =>
-      copy.voters.some((voter) => isNamed(copy, voter)) && isMajority(copy.voters, (voter) => hasVoteOf(copy, voter)),
-  );
+  return copies.some((copy) => canWin(copy, copies));
+}
+
+/** The best copy that could lead, if all of those are corrupt. It keeps its vote, so no other copy may resume in its place. */
+function corruptCandidate(copies: readonly StreamCopy[]): StreamCopy | undefined {
+  if (!copies.some(({ isCorrupt }) => isCorrupt)) return undefined;
+  const candidates = copies.filter((copy) => canWin(copy, copies));
+  return candidates.every(({ isCorrupt }) => isCorrupt) ? mostComplete(candidates) : undefined;
+}
+
+function awaitingRepair(stream: StoredStream, best: StreamCopy, copies: readonly StreamCopy[]): LostMajority {
+  const corrupt = nodesOf(copies.flatMap(({ replica, isCorrupt }) => (isCorrupt ? replica : [])));
+  return { stream, best, lost: corrupt, corrupt, missing: [], isPending: false };
+}
+
+function canWin(candidate: StreamCopy, copies: readonly StreamCopy[]): boolean {
+  const hasVoteOf = (voter: ReplicaId) => copies.some((copy) => isNamed(copy, voter) && lead(candidate, copy) >= 0);
+  return candidate.voters.some((voter) => isNamed(candidate, voter)) && isMajority(candidate.voters, hasVoteOf);
 }
 
 /** A standalone node names its replica without a node id. */
@@ -135,7 +149,10 @@ export function copyLeft({ best, stream }: Pick<LostMajority, "best" | "stream">
 /** A corrupt copy can't lead, and only a repair shows where it ends. */
 export function nodeToRepair(loss: LostMajority): NodeId | undefined {
   if (loss.best === undefined) return loss.corrupt[0];
-  return copyLeft(loss)?.isCorrupt ? nodeOf(loss.best.replica) : undefined;
+  // A corrupt only voter is never replaced, even if it seems blank.
+  const { replica, voters, isCorrupt } = loss.best;
+  const counts = copyLeft(loss) !== undefined || (voters.length === 1 && voters[0] === replica);
+  return counts && isCorrupt ? nodeOf(replica) : undefined;
 }
 
 /** The streams whose only voter was on `node`, until a repair shortened its log and took its vote. */

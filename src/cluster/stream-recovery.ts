@@ -59,11 +59,21 @@ export async function recoverStreams(context: AdminContext, request: RecoveryReq
   const first = await firstScan(recovery);
   // A plan has passed this check, and its nodes may have returned since.
   if (typeof accepted !== "object") checkNames(recovery, first);
-  const report = (streams: readonly RecoveredStream[]) => ({ clusterId, streams, down: first.silent });
-  if (accepted === undefined) return report(listable(first.lost).map((loss) => rowOf(loss, false)));
+  const epoch = Math.max(0, ...[...first.answers.values()].map(({ epochs }) => epochs?.required ?? 0));
+  const facts = { clusterId, down: first.silent, epoch };
+  const report = (streams: readonly RecoveredStream[]) => ({
+    ...facts,
+    streams,
+    dataFolders: corruptFolders(streams, first),
+  });
+  const unchanged = report(listable(first.lost).map((loss) => rowOf(loss, false)));
+  if (accepted === undefined) return unchanged;
   await completeDecisions(context, first.resumed);
-  if (first.lost.length === 0 && named.length === 0) return report([]);
+  const needsOnlyRepairs = first.lost.every((loss) => !loss.stream.isDeleting && nodeToRepair(loss) !== undefined);
+  if (needsOnlyRepairs && named.length === 0) return unchanged;
 
+  const wasCarriedOut = accepted !== "any" && epoch > (accepted.epoch ?? epoch);
+  if (wasCarriedOut && !hasUnfinished(recovery, first, accepted.losses)) return unchanged;
   checkComplete(recovery, first);
   const planned = accepted === "any" ? lossesOf(first.lost) : accepted.losses;
   // rule plan-is-checked-first: a rejected plan must not have excluded any disk
@@ -75,6 +85,36 @@ export async function recoverStreams(context: AdminContext, request: RecoveryReq
     checkLeads: () => checkLeads(recovery),
   });
   return report(await resumeStreams(recovery, first, planned));
+}
+
+/**
+ * For a plan that has excluded its disks already: whether it was interrupted before all its streams had resumed.
+ * @throws {TailraceError} The plan would give up disks or records that the cluster has got since.
+ */
+function hasUnfinished({ context }: Recovery, { lost, silent }: Scan, planned: readonly Loss[]): boolean {
+  // A copy that has resumed has a later term than the plan allows. But a stream without a copy always has term 0.
+  const isEmptiedAgain = (loss: LostMajority) => loss.stream.soleVoter?.replica === "" && copyLeft(loss) === undefined;
+  const left = lossesOf(lost);
+  const isUnfinished = left.length > 0 && beyondPlan(planned, left).length === 0 && !lost.some(isEmptiedAgain);
+  if (isUnfinished) return true;
+  const { observers = [] } = context.streams.catalogue.facts.chosen;
+  const members = silent.filter((node) => context.voters().includes(node) || observers.includes(node));
+  if (left.length === 0 && members.length === 0) return false;
+  const now =
+    members.length > 0
+      ? `these members don't answer now: ${listed(members, namesMax)}`
+      : "it doesn't cover the streams that are lost now";
+  const hint = `Nothing was changed. Start the nodes that are down. Only if that is impossible: ${newPlanHint.toLowerCase()}`;
+  throw rejected(cannotRecover, `this plan or a later one was already carried out, and ${now}`, hint);
+}
+
+function corruptFolders(streams: readonly RecoveredStream[], { answers }: Survey): Record<string, string> {
+  const nodes = new Set(
+    streams.flatMap(({ node = "", isCorrupt, corrupt }) => (isCorrupt ? [node, ...corrupt] : corrupt)),
+  );
+  return Object.fromEntries(
+    [...answers].flatMap(([node, { dataFolder }]) => (dataFolder && nodes.has(node) ? [[node, dataFolder]] : [])),
+  );
 }
 
 /** Repeats the scan until all running nodes have reported, and the copies have stopped changing. */

@@ -387,6 +387,10 @@ class OpenFolder implements RepairableFolder, JournalHost {
     await writeNextGeneration({ state: this.#existing(group).state, context: this.#context });
   }
 
+  get path(): string {
+    return this.#options.path;
+  }
+
   get journalCorruption(): string | undefined {
     return this.#corruptFrame?.isNeeded() ? this.#corruptFrame.location : undefined;
   }

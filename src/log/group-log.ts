@@ -175,6 +175,11 @@ export class JournaledLog implements GroupLog {
     return this.segments.storedBytes + this.state.unflushed.bytes;
   }
 
+  get dataFolder(): string {
+    const { groupsFolder } = this.#context;
+    return groupsFolder.slice(0, groupsFolder.lastIndexOf("/"));
+  }
+
   get corruption(): string | undefined {
     return this.state.corruption;
   }

@@ -25,7 +25,7 @@ export interface RebuiltFrom {
   readonly index: number;
   /** All changes below this index were intact. */
   readonly intactEnd: number;
-  /** The end of the old catalogue. Undefined if it was lost with the journal. */
+  /** The old catalogue had no changes from here on. Undefined if its end was lost with the journal. */
   readonly end?: number | undefined;
   /** For each stream, its last intact change after a lost one. Id 0 stands for the defaults and quotas. */
   readonly laterChanges: readonly (readonly [id: number, index: number])[];

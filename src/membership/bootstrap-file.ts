@@ -208,7 +208,7 @@ function decode(bytes: Uint8Array, path: string, hash: Hash): Contents {
   }
   throw new DataFolderError(
     `${path} is corrupt. It records which cluster this node agreed to bootstrap`,
-    "Restore the file from a copy of this folder. If the cluster exists without this node, move the folder away and start with an empty one instead",
+    "Restore the file from a copy of this folder. If the cluster exists without this node or this node has joined it, move only this file away instead: an empty folder would lose the records that no other node has",
   );
 }
 

@@ -22,6 +22,8 @@ export interface LossPlan {
   /** The nodes whose disks are given up. */
   readonly lostNodes: readonly string[];
   readonly losses: readonly Loss[];
+  /** Rises with each repair of the folder, or each recovery of the cluster. So it shows whether the plan was carried out. */
+  readonly epoch?: number | undefined;
 }
 
 export const newPlanHint = "Save a new plan with --save-plan, and check it";

@@ -9,6 +9,7 @@ import { resumeHint } from "../model/branch.ts";
 import { freeSpaceReserve } from "../model/disk-advice.ts";
 import type { Limits } from "../model/limits.ts";
 import type { Notice } from "../model/notice.ts";
+import { repairStep } from "../model/repair-advice.ts";
 import type { ServerHealth } from "../routing/cluster-view.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup } from "../stream/meta-log.ts";
@@ -38,7 +39,7 @@ export function servingHealth(folder: DataFolder, degradedFor: string | undefine
   if (corruptCount === 0) return { kind: "serving" };
   return {
     kind: "degraded",
-    why: `corruption keeps ${corruptCount} of its streams from accepting appends. If this persists, stop the node and run "tailrace verify" on its data folder`,
+    why: `corruption keeps ${corruptCount} of its streams from accepting appends. If this persists while all nodes run, ${repairStep({ folder: folder.path })}`,
   };
 }
 

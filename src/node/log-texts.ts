@@ -8,6 +8,7 @@ import { isOutOfMemory, outOfMemoryMessage } from "../host/out-of-memory.ts";
 import type { DataFolder } from "../log/state/types.ts";
 import { diskAdvice, freeSpaceReserve } from "../model/disk-advice.ts";
 import { DataFolderError, DiskError, type NoSpaceError } from "../model/disk-errors.ts";
+import { repairStep } from "../model/repair-advice.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { StartError } from "./start-checks.ts";
 
@@ -39,7 +40,7 @@ export function logStart(folder: DataFolder, streams: LocalStreams, logger: Logg
   }
   for (const group of folder.groups()) {
     const damage = folder.log(group)?.corruption;
-    if (damage !== undefined) logCorruption(logger, streams, group, damage);
+    if (damage !== undefined) logCorruption(logger, streams, group, { damage, folder: folder.path });
   }
 }
 
@@ -84,9 +85,17 @@ export function logDiscarded(
   );
 }
 
-export function logCorruption(logger: Logger, streams: LocalStreams | undefined, id: number, damage: string): void {
+export function logCorruption(
+  logger: Logger,
+  streams: LocalStreams | undefined,
+  id: number,
+  { damage, folder }: { damage: string; folder: string },
+): void {
   const stream = describeStream(streams, id);
-  logger.error({ streamId: id, damage }, `${stream} is corrupt and accepts no appends: ${damage}`);
+  logger.error(
+    { streamId: id, damage },
+    `${stream} is corrupt and accepts no appends: ${damage}. Unless another node has an intact copy, ${repairStep({ folder })}`,
+  );
 }
 
 /** @param streamId Undefined for the journal. */

@@ -34,7 +34,7 @@ export async function openStorage(context: NodeContext): Promise<Storage> {
     idsFrom: metaGroup,
     settings: context.log,
     progress: (done, all) => status.progress(`${done} of ${all} streams recovered`),
-    onCorruption: (id, why) => logCorruption(logger, status.streams, id, why),
+    onCorruption: (id, damage) => logCorruption(logger, status.streams, id, { damage, folder: context.dataFolder }),
     onDiscarded: (id, range) => logDiscarded(logger, status.streams, id, range),
     onQuarantined: (id, kept) => logQuarantined(logger, status.streams, id, kept),
   });

@@ -6,7 +6,8 @@ import { DataFolderError } from "../model/disk-errors.ts";
 import { type Loss, type LossPlan, newPlanHint, whyBeyondPlan } from "../model/loss-plan.ts";
 import { metaGroup } from "../model/stream-name.ts";
 import { hexOf } from "../replica/core-batch.ts";
-import { type RepairPlan, votersOf } from "./repair-plan.ts";
+import { isNeeded, type RepairPlan, votersOf } from "./repair-plan.ts";
+import { isCorrupt } from "./report.ts";
 
 export function lossPlanOf(plan: RepairPlan): LossPlan {
   const { checked, logs, catalogue, emptied } = plan;
@@ -22,7 +23,27 @@ export function lossPlanOf(plan: RepairPlan): LossPlan {
   const subject = checked.id.id ? hexOf(checked.id.id.diskId) : "";
   // An emptied stream may have a log too. The later row lists more.
   const byId = new Map(losses.map((loss) => [loss.id, loss]));
-  return { command: isAlone ? "repair --alone" : "repair", subject, lostNodes: [], losses: [...byId.values()] };
+  const command = isAlone ? "repair --alone" : "repair";
+  return { command, subject, lostNodes: [], losses: [...byId.values()], epoch: plan.repairCount };
+}
+
+/**
+ * Whether a repair was completed after the plan was saved, and has left nothing for the plan to do.
+ * @throws {DataFolderError} One was completed, but the folder has changed since.
+ */
+export function isCarriedOut(plan: RepairPlan, saved: LossPlan): boolean {
+  const { checked, kind, repairCount, members, formerDisks } = plan;
+  const isOwn = [lossPlanOf(plan).subject, ...formerDisks.map(hexOf)].includes(saved.subject);
+  if (!isOwn || repairCount <= (saved.epoch ?? 0)) return false;
+  // `--alone` replaces the disk id, and removes `members` until the next start.
+  const isNewCluster =
+    saved.subject !== lossPlanOf(plan).subject && members === undefined && votersOf(checked).length === 1;
+  if (!isCorrupt(checked) && (kind === "new cluster" ? isNewCluster : !isNeeded(plan))) return true;
+  const what = `Cannot repair ${checked.path}: this plan or a later one was already carried out, and the folder has changed since`;
+  throw new DataFolderError(
+    what,
+    `Nothing was changed. If the folder needs another repair: ${newPlanHint.toLowerCase()}`,
+  );
 }
 
 /** @throws {DataFolderError} The saved plan is for another folder, or lists fewer losses. */

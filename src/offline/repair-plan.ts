@@ -75,6 +75,8 @@ export interface NewCatalogue {
 /** What a folder knows outside its journal and logs. */
 interface FolderFiles {
   readonly members: Members | undefined;
+  /** How many repairs were completed. */
+  readonly repairCount: number;
   /** The node has met another voter. Only the folders of earlier releases lack `members`. */
   readonly hadPeers: boolean;
   /** The disk ids that the folder had before earlier repairs. */
@@ -84,7 +86,7 @@ interface FolderFiles {
 }
 
 /** The part of a plan that concerns the whole folder. */
-interface FolderPlan extends Pick<FolderFiles, "waiting" | "members"> {
+interface FolderPlan extends Pick<FolderFiles, "waiting" | "members" | "repairCount"> {
   readonly checked: CheckedFolder;
   readonly kind: RepairKind;
   /**
@@ -169,7 +171,7 @@ export function planRepair(checked: CheckedFolder, request: RepairRequest, files
 }
 
 function planFolder(checked: CheckedFolder, request: RepairRequest, files: FolderFiles): FolderPlan {
-  const { disks: former, waiting, members, hadPeers } = files;
+  const { disks: former, waiting, members, repairCount, hadPeers } = files;
   const { id, journal, names } = checked;
   const isJournalLost = journal?.isCorrupt === true;
   const own = [...(id.id ? [id.id.diskId] : []), ...former];
@@ -182,7 +184,7 @@ function planFolder(checked: CheckedFolder, request: RepairRequest, files: Folde
     votersOf(checked).some(({ diskId }) => !own.some((disk) => sameBytes(disk, diskId)));
   const formerDisks = request.newDiskId ? [] : isJournalLost ? own : former;
   const takesOver = !isJournalLost && journal !== undefined && hasVoterOf(journal, formerDisks);
-  const plan = { checked, formerDisks, takesOver, waiting, members, observers: [] };
+  const plan = { checked, formerDisks, takesOver, waiting, members, repairCount, observers: [] };
   // `newDiskId` is for a copy of a node's folder, and the original node may still be running. If the original is the
   // only voter, the copy must start a new cluster. Otherwise the copy stays in the cluster, but doesn't inherit the
   // original's role as a voter.

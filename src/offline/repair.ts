@@ -43,8 +43,9 @@ import { catalogueCheckpoint } from "./new-catalogue.ts";
 import { formerDisks, plannedFolder, Quarantine } from "./quarantine.ts";
 import { recordLoss } from "./record-loss.ts";
 import { renameSegments } from "./rename-segments.ts";
+import { countRepair, repairCountOf } from "./repair-count.ts";
 import { planLines, renameLines } from "./repair-lines.ts";
-import { checkWithinPlan } from "./repair-losses.ts";
+import { checkWithinPlan, isCarriedOut } from "./repair-losses.ts";
 import {
   assumesNoPeers,
   dropsBytes,
@@ -72,9 +73,10 @@ export interface RepairOptions extends RepairRequest {
 
 const startHint = 'Next: start the node, and run "tailrace cluster status"';
 const growHint =
-  "Next: stop all other nodes, and move their data folders away, even those that were restarted empty: they belong to the old cluster. " +
+  "Next: stop all other nodes, and move their data folders away, even those that were restarted empty: they belong to the old cluster, but keep them, because they may have other records. " +
   'Start this node, then the others with empty folders and with its address in --seeds, and run "tailrace cluster status"';
-const newIdHint = "cluster: its id was lost. If it has other nodes, stop them, and start them with empty folders";
+const newIdHint =
+  "cluster: its id was lost. If it has observers, compare their folders first, and continue with the most complete one. Start all other nodes with empty folders";
 
 export type Print = (lines: readonly string[]) => Promise<void>;
 
@@ -94,6 +96,10 @@ export async function repairOn(host: OfflineHost, folder: string, options: Repai
   }
   const quarantines: string[] = [];
   let step = await nextStep(host, folder, options, print);
+  if (step.kind === "carried out") {
+    const line = "this plan was already carried out, so there is nothing to repair";
+    return await print([line, options.alone ? growHint : startHint]);
+  }
   const isRenamed = step.kind === "renamed";
   // This terminates, because each round leaves fewer misplaced files.
   for (; step.kind === "renamed"; step = await nextStep(host, folder, options, print))
@@ -112,9 +118,11 @@ export async function repairOn(host: OfflineHost, folder: string, options: Repai
     await confirm(disk, folder);
   } else if (!isRenamed) {
     // A repair that was killed may have been complete.
+    if (options.saved?.losses.length) await countRepair(disk, folder);
     await print(["no corruption found: there is nothing to repair", startHint]);
     return;
   }
+  await countRepair(disk, folder);
   const kept = quarantines.map((name) => `${folder}/${name}`).join(" and ");
   const catalogue = step.kind === "prepared" ? step.plan.catalogue : undefined;
   await print([
@@ -126,6 +134,7 @@ export async function repairOn(host: OfflineHost, folder: string, options: Repai
 
 type Step =
   | { readonly kind: "intact" }
+  | { readonly kind: "carried out" }
   /** Segments were renamed, and the folder must be checked again. */
   | { readonly kind: "renamed"; readonly quarantines: readonly string[] }
   | { readonly kind: "prepared"; readonly plan: RepairPlan; readonly quarantine: Quarantine };
@@ -140,6 +149,7 @@ async function nextStep(host: OfflineHost, folder: string, options: RepairOption
     { hash: systemHash, visit, alone: options.alone },
     async (checked): Promise<Step> => {
       const plan = await planFor(checked, options, disk);
+      if (options.saved && isCarriedOut(plan, options.saved)) return { kind: "carried out" };
       if (!isNeeded(plan)) return { kind: "intact" };
       if (options.saved) checkWithinPlan(plan, options.saved);
       else if (!options.acceptLoss && isCorrupt(checked)) {
@@ -196,11 +206,14 @@ async function prepare(
 /** Makes the node compare its rebuilt catalogue with those of the observers (`cluster/start/refill-catalogue.ts`). */
 function awaitingObservers({ checked, members, observers }: RepairPlan, catalogue: NewCatalogue): Members {
   const { index, old } = catalogue;
-  const { laterChanges, deleted } = checked.names;
+  const { laterChanges, deleted, changedEnd } = checked.names;
+  const gapEnds = old?.findings.flatMap(({ kind, lost }) =>
+    kind === "damage" ? (lost?.endIndex ?? old.knownEnd.index) : [],
+  );
   // A catalogue that is rebuilt twice still lacks what the first repair has lost.
   const from = members?.rebuilt ?? {
     intactEnd: old?.end?.index ?? old?.known.base.index ?? 0,
-    end: checked.journal?.isCorrupt ? undefined : old?.knownEnd.index,
+    end: checked.journal?.isCorrupt || !gapEnds ? undefined : Math.max(changedEnd, ...gapEnds),
     laterChanges: [...laterChanges],
     deleted: [...deleted].filter((id) => laterChanges.has(id)),
   };
@@ -340,6 +353,7 @@ export async function planFor(checked: CheckedFolder, request: RepairRequest, di
       disks,
       members,
       hadPeers,
+      repairCount: await repairCountOf(disk, folder),
       waiting: new Set(await repairedIn(disk, folder)),
     });
     return names?.includes("policy") ? withPolicy(plan) : plan;

@@ -3,7 +3,7 @@
  * @module
  */
 import { counted, formatBytes, formatRecords, formatSeconds } from "../base/units.ts";
-import { describeLoss, type Finding } from "./check/finding.ts";
+import { describeLoss, type Finding, type Lost } from "./check/finding.ts";
 import type { CheckedFolder } from "./check/folder-check.ts";
 
 export function isCorrupt({ findings }: CheckedFolder): boolean {
@@ -25,9 +25,32 @@ export function findingLines(checked: CheckedFolder, finding: Finding): string[]
   const lines = [printable(`${kind.padEnd(6)}  ${place}: ${what}`)];
   if (kind !== "damage") return lines;
   const of = group === undefined ? "" : ` from ${describeStream(checked, group)}`;
-  if (lost) lines.push(`        lost${of}: ${describeLoss(lost)}`);
+  const dropped = lostByRepair(checked, finding);
+  if (dropped) lines.push(`        lost${of}: ${describeLoss(dropped)}`);
   else if (group !== undefined) lines.push(`        affects ${describeStream(checked, group)}`);
+  if (lost && dropped && dropped.endIndex > lost.endIndex)
+    lines.push(
+      `        the log is readable again from batch ${lost.endIndex} on, but a repair keeps only what precedes the corruption`,
+    );
   return lines;
+}
+
+/** A repair truncates a log at its first gap. Undefined for any other finding. */
+function lostByRepair({ logs }: CheckedFolder, finding: Finding): Lost | undefined {
+  const log = finding.lost && logs.find(({ known }) => known.group === finding.group);
+  if (!log || log.findings.find(({ lost }) => lost) !== finding) return undefined;
+  const [from, end] = [log.end ?? log.known.base, log.knownEnd];
+  return { firstIndex: from.index, endIndex: end.index, firstOffset: from.offset, endOffset: end.offset };
+}
+
+/** Says when a running node loses less than a repair. */
+export function startFirstLines(checked: CheckedFolder): string[] {
+  const { journal, names } = checked;
+  const hasOthers = names.voters.length > 1 || Boolean(names.facts.chosen.observers?.length);
+  if (!hasOthers || journal?.isCorrupt !== false || !corruptionsIn(checked).some(({ lost }) => lost)) return [];
+  return [
+    'Other nodes may have the corrupt part. Start this node and all others first: it then repairs itself, and loses nothing. Repair the folder only if "tailrace cluster status" keeps asking for it',
+  ];
 }
 
 /** Names a stream in a message. */
@@ -58,16 +81,21 @@ export function jsonOfCheck(checked: CheckedFolder, elapsedMs: number): object {
     ...sums(checked),
     bytes,
     seconds: Math.round(elapsedMs) / 1000,
-    findings: findings.map(({ kind, file, position, group, what, lost, rightFile }) => ({
-      kind,
-      file,
-      position,
-      streamId: group,
-      stream: group === undefined ? undefined : names.of(group),
-      what,
-      lost,
-      rightFile,
-    })),
+    findings: findings.map((finding) => {
+      const { kind, file, position, group: streamId, what, lost, rightFile } = finding;
+      const stream = streamId === undefined ? undefined : names.of(streamId);
+      return {
+        kind,
+        file,
+        position,
+        streamId,
+        stream,
+        what,
+        lost,
+        lostByRepair: lostByRepair(checked, finding),
+        rightFile,
+      };
+    }),
   };
 }
 

@@ -39,6 +39,8 @@ export interface NodeCopies {
   readonly epochs?: Epochs;
   /** The node has applied the changes of the catalogue below this index. 0 while it starts. Absent if it can't tell. */
   readonly catalogueEnd?: number;
+  /** The path of its data folder. Absent if its version can't tell. */
+  readonly dataFolder?: string;
 }
 
 /** Reads committed batches of a node's copy. There are none below its `baseIndex`. */
@@ -107,6 +109,7 @@ export function copiesService(
       const last = copies[page.maxCount - 1];
       return {
         disk: found.disk,
+        dataFolder: found.dataFolder ?? "",
         copies,
         nextGroup: last ? last.group + 1n : 0n,
         epochs: epochsMessage(found.epochs),
@@ -148,9 +151,10 @@ export async function askCopies(
   }
 }
 
-function nodeIn({ disk, epochs, catalogueEnd }: ListCopiesResponse): Omit<NodeCopies, "copies"> {
+function nodeIn({ disk, epochs, catalogueEnd, dataFolder }: ListCopiesResponse): Omit<NodeCopies, "copies"> {
   return {
     disk,
+    ...(dataFolder && { dataFolder }),
     ...(epochs && { epochs: readEpochs(epochs) }),
     ...(catalogueEnd !== undefined && { catalogueEnd: toPosition(catalogueEnd, "catalogue_end") }),
   };

@@ -19,6 +19,8 @@ export interface RaftDriverOptions {
   readonly hash: Hash;
   readonly random: () => number;
   readonly settings: RaftSettings;
+  /** The other nodes that copy every stream, and may be up. A corrupt log is repaired from them too. */
+  readonly observers?: () => readonly NodeId[];
   /** Called after each step, before its effects run: for logs and metrics. */
   readonly stepped?: (input: Input, effects: readonly Effect[]) => void;
   /** Undefined if tracing is off. */

@@ -1,5 +1,5 @@
 /**
- * Repairs a corrupt log with batches from the other voters. If those batches don't match the log's digest chain, the
+ * Repairs a corrupt log with batches from the other voters and the observers. If the voters' batches don't match the log's digest chain, the
  * only remedy is to rebuild the replica.
  * @module
  */
@@ -29,7 +29,7 @@ const Severity = { none: 0, late: 1, hopeless: 2 } as const;
  */
 export async function repairFromOthers(replica: ReplicaGroup, index: number): Promise<boolean> {
   const { driver, group, log } = replica;
-  const { net, node: self } = driver.options;
+  const { net, node: self, observers } = driver.options;
   let from: number | undefined = index;
   let retryMs = retryMinMs;
   /** Voters whose batches didn't match the log in this pass. */
@@ -39,18 +39,20 @@ export async function repairFromOthers(replica: ReplicaGroup, index: number): Pr
   for (let attempt = 1; from !== undefined && replica.isOpen; attempt++) {
     const bad: number = from;
     const voters = (replica.state?.log.voters ?? []).map(nodeOf);
-    const others = voters.filter((node) => node !== self);
+    const others = [...new Set([...voters, ...(observers?.() ?? [])])].filter((node) => node !== self);
     const isMajority = (nodes: number) => nodes > voters.length / 2;
     const node = others[attempt % Math.max(others.length, 1)];
-    let why = "no other node is a voter";
+    let why = "no other running node has a copy";
     try {
       if (node !== undefined) {
         const { batches, baseIndex } = await net.range(node, group, bad, rangeMaxBytes);
-        if (baseIndex > bad && replica.changing === 0) {
+        // An observer's copy may be from before a recovery. Only batches that fit the chain of digests are taken from it.
+        const isVoter = voters.includes(node);
+        if (isVoter && baseIndex > bad && replica.changing === 0) {
           log.ignoreCorruption();
           return false;
         }
-        if (batches.length > 0) mismatched.add(node);
+        if (isVoter && batches.length > 0) mismatched.add(node);
         await log.repair(bad, batches);
         from = (await log.selfCheck())?.index;
         mismatched.clear();

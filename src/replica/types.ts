@@ -93,7 +93,7 @@ export interface ReplicaStatus {
 /** The facts about a replica's log that need no commit. */
 export type ReplicaStorage = Pick<
   GroupLog,
-  "base" | "durableEnd" | "storedBytes" | "segmentSizes" | "corruption" | "rejectIfIncomplete"
+  "base" | "durableEnd" | "storedBytes" | "segmentSizes" | "corruption" | "dataFolder" | "rejectIfIncomplete"
 >;
 
 /**

@@ -13,7 +13,7 @@ import {
 } from "../wire/gen/tailrace/v1/cluster_pb.ts";
 import { StreamService } from "../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
-import { plannedLossMessage } from "../wire/recovery.ts";
+import { epochIn, planMessage } from "../wire/recovery.ts";
 import { settingsMessage } from "../wire/settings.ts";
 import type {
   LeadershipMoved,
@@ -89,13 +89,11 @@ export function clusterAt(peers: Peers, node: string, callOptions: PeerCallOptio
       return { waitingIds: waitingIds.map((id) => toPosition(id, "waiting_ids")), missing: missingNodeIds };
     },
     recoverStreams: async ({ lostNodes, accepted }) => {
-      const plan =
-        typeof accepted === "object"
-          ? { clusterId: accepted.subject, losses: accepted.losses.map(plannedLossMessage) }
-          : undefined;
+      const plan = typeof accepted === "object" ? planMessage(accepted) : undefined;
       const request = { lostNodeIds: [...lostNodes], acceptLoss: accepted === "any", plan };
-      const { clusterId, streams, downNodeIds } = await call(recoverStreams, request);
-      return { clusterId, streams: streams.map(recoveredIn), down: downNodeIds };
+      const response = await call(recoverStreams, request);
+      const { clusterId, streams, downNodeIds: down, dataFolders } = response;
+      return { clusterId, streams: streams.map(recoveredIn), down, dataFolders, ...epochIn(response) };
     },
   };
 }

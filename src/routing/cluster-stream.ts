@@ -376,10 +376,26 @@ export class ClusterStream implements ServedStream {
     if (rejection) return Promise.reject(rejection);
     return this.#route.lead({
       label: { ...this.#label(verb), isRead },
-      here: () => here(this.#local),
+      here: () => (isRead ? this.#readAsLeader(here) : here(this.#local)),
       there: (node, callOptions) => this.#forward(node, there, callOptions),
       repeats,
     });
+  }
+
+  /** A new leader may not know its commit index yet, and a log that has closed meanwhile would look empty. */
+  async #readAsLeader<T>(here: LeaderRequest<T>["here"]): Promise<T> {
+    if (this.#local.log.replica?.isIncomplete) await this.#local.confirm();
+    return await this.#onSameReplica(() => here(this.#local));
+  }
+
+  /** @throws {NotLeaderError} The replica has closed, so neither the result nor the error of `read` is the stream's. */
+  async #onSameReplica<T>(read: () => Promise<T>): Promise<T> {
+    const { log } = this.#local;
+    const { replica } = log;
+    const check = () => {
+      if ((replica === undefined || log.replica !== replica) && !log.isDeleted) throw new NotLeaderError(this.id, null);
+    };
+    return await read().finally(check);
   }
 
   /** The stream's leader may not know of the deletion yet. */
@@ -588,7 +604,7 @@ export class ClusterStream implements ServedStream {
   /** Serves a request from a lagging or corrupt local copy, after the other nodes have failed with `errorThere`. */
   async #asLastResort<T>(label: RequestLabel, here: () => Promise<T>, errorThere: unknown): Promise<T> {
     try {
-      return await here();
+      return await this.#onSameReplica(here);
     } catch (error) {
       if (error instanceof ArchiveDamageError) throw error;
       throw isCorruption(error) && !isCorruption(errorThere) ? noIntactCopy(label, error) : this.#explain(label, error);
@@ -609,7 +625,8 @@ export class ClusterStream implements ServedStream {
   /** Converts the errors of a replica that knows no leader, or is corrupt. */
   #explain(label: RequestLabel, error: unknown): unknown {
     if (isCorruption(error) && !(error instanceof ArchiveDamageError)) {
-      return corruptCopy(label, error.why, error.facts);
+      const place = { node: this.#context.peers.self, folder: this.#local.log.replica?.storage.dataFolder };
+      return corruptCopy(label, error.why, error.facts, place);
     }
     const isLeaderless = error instanceof NotLeaderError || error instanceof RejectedError;
     return isLeaderless ? noLeader(label, this.#context.limits) : error;

@@ -382,7 +382,9 @@ export class ClusterStreams implements Streams<ServedStream> {
     given: CreationWishes,
   ): Promise<{ stream: ServedStream; created: boolean }> {
     const { peers } = this.#context;
-    const label = { what: `Cannot create stream "${name}"`, stream: name };
+    // Without a leader, a restarted node can't tell whether the stream of an append exists.
+    const verb = given.isForWriter && !given.unlessForks ? "append to" : "create";
+    const label = { what: `Cannot ${verb} stream "${name}"`, stream: name, isLookup: true };
     const rejection = rejectionOfChange(this.#context, label);
     if (rejection && !this.#local.has(name)) throw rejection;
     const wishes =

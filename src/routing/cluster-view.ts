@@ -160,7 +160,7 @@ export interface RecoveryRequest {
   /** The nodes whose disks are permanently lost. */
   readonly lostNodes: readonly string[];
   /** The losses that the operator accepts. Undefined for a dry run. */
-  readonly accepted: "any" | Pick<LossPlan, "subject" | "losses"> | undefined;
+  readonly accepted: "any" | Pick<LossPlan, "subject" | "losses" | "epoch"> | undefined;
 }
 
 export interface RecoveryReport {
@@ -169,6 +169,10 @@ export interface RecoveryReport {
   readonly streams: readonly RecoveredStream[];
   /** The nodes that may have copies, and don't answer. */
   readonly down: readonly string[];
+  /** See `LossPlan`. */
+  readonly epoch?: number | undefined;
+  /** The paths of the folders with corrupt copies, by node. */
+  readonly dataFolders?: Readonly<Record<string, string>>;
 }
 
 /** A stream that permanently lost a majority of its copies. */

@@ -243,7 +243,8 @@ export class LeaderRoute {
 
   async #hereOnly<T>(work: LeaderWork<T>, waitMaxMs: number): Promise<T> {
     if (waitMaxMs > 0 && !this.isHere) await this.#untilAwake(Math.min(this.#leaderWaitMs, waitMaxMs));
-    if (!this.isHere) throw this.#isGone ? this.#group.gone() : this.#notLeader(work.label, undefined);
+    if (!this.isHere && this.#isGone) throw this.#group.gone();
+    if (!this.isHere) throw this.#corruptOnlyCopy(work.label) ?? this.#notLeader(work.label, undefined);
     try {
       this.#requester.authorize?.();
       return await this.here(work.here);
@@ -265,6 +266,8 @@ export class LeaderRoute {
       if (node === undefined) break;
       try {
         this.#requester.authorize?.();
+        // A hint may name this node although it doesn't lead. Its copy may then be blank, or closed for a recovery.
+        if (node === peers.self && !this.isHere) throw new NotLeaderError(this.#group.id, null);
         return await (node === peers.self ? this.here(work.here) : this.#there(node, work));
       } catch (error) {
         const failure = this.failure(error, node === peers.self ? "here" : "there");
@@ -290,11 +293,20 @@ export class LeaderRoute {
     }
     if (this.#isGone) throw mayBeDone ? afterUnknownOutcome(work.label, this.#group.gone()) : this.#group.gone();
     if (mayBeDone) throw outcomeUnknown(work.label);
-    // A log with a corrupt control batch can't be opened, so its only replica never leads.
-    const why = work.label.isLookup ? undefined : this.#group.replica?.storage.corruption;
-    if (why !== undefined && otherHolders(this.#context, this.#group.id).length === 0)
-      throw corruptCopy(work.label, why, { stream: work.label.stream, fate: "nothing_written" });
-    throw corruption ? noIntactCopy(work.label, corruption) : noLeader(work.label, limits);
+    throw (
+      this.#corruptOnlyCopy(work.label) ??
+      (corruption ? noIntactCopy(work.label, corruption) : noLeader(work.label, limits))
+    );
+  }
+
+  /** The error if this node has the stream's only replica, and that is corrupt. It can't lead, and no other node will. */
+  #corruptOnlyCopy(label: RequestLabel): TailraceError | undefined {
+    const { replica, id } = this.#group;
+    if (replica?.storage.corruption === undefined || label.isLookup) return undefined;
+    if (!replica.status.isSoleVoter && otherHolders(this.#context, id).length > 0) return undefined;
+    const { corruption, dataFolder: folder } = replica.storage;
+    const facts = { stream: label.stream, fate: "nothing_written" } as const;
+    return corruptCopy(label, corruption, facts, { node: this.#context.peers.self, folder });
   }
 
   /** The node to ask next; undefined if no node is found in time. */

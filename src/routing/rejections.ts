@@ -5,6 +5,7 @@
 
 import { type ErrorFacts, type NodeAddress, type Reason, TailraceError } from "../model/errors.ts";
 import { type Limits, limitName } from "../model/limits.ts";
+import { repairStep } from "../model/repair-advice.ts";
 import { type StreamOffsets, streamNotFound, withUnknownOutcome } from "../stream/stream-errors.ts";
 
 /** Describes a request in errors. */
@@ -53,14 +54,18 @@ export function noCurrentCopy(label: RequestLabel): TailraceError {
 /** The copies that could be read are corrupt, but a node that didn't respond may have an intact one. */
 export function noIntactCopy(label: RequestLabel, corruption: TailraceError): TailraceError {
   const why = `a replica is corrupt (${corruption.why}), and no node with an intact replica is responding`;
-  return notReady(label, why, "Try again. If that doesn't help, check that the stream's nodes are running");
+  const todo = `Try again. If that doesn't help, start the nodes that are down. If none is down, "tailrace cluster recover" says which folder to repair`;
+  return notReady(label, why, todo);
 }
 
 /** The local copy is corrupt, and retrying won't help. */
-export function corruptCopy({ what }: RequestLabel, why: string, facts: ErrorFacts): TailraceError {
-  const todo =
-    'No other node could serve these records. "tailrace cluster status" lists the corrupt replicas. ' +
-    'If none is intact, restore a backup, or stop the node and run "tailrace repair" on its data folder';
+export function corruptCopy(
+  { what }: RequestLabel,
+  why: string,
+  facts: ErrorFacts,
+  place: Parameters<typeof repairStep>[0] = {},
+): TailraceError {
+  const todo = `No other node could serve these records. Unless a node that is down has a copy, ${repairStep(place)}`;
   return new TailraceError("damaged", { what, why, todo }, facts);
 }
 

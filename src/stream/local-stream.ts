@@ -421,6 +421,9 @@ export class LocalStream implements Stream, RetainedStream {
   #checkOffset(offset: number): void {
     const { logStart, highWatermark } = this;
     if (offset < logStart) throw belowLogStart(this.name, offset, { logStart, nextOffset: highWatermark });
-    if (offset > highWatermark) throw pastEnd(this, offset);
+    if (offset <= highWatermark) return;
+    // A corrupt log may seem to end early.
+    if (this.log.replica?.isCorrupt) this.log.replica.storage.rejectIfIncomplete("find the end of");
+    throw pastEnd(this, offset);
   }
 }

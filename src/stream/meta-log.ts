@@ -216,7 +216,7 @@ export class MetaLog {
 export function corruptCatalogue(corruption: string): DataFolderError {
   return new DataFolderError(
     `The list of streams is corrupt in this data folder: ${corruption}`,
-    'Copy the folder, then run "tailrace repair" on it, or restore a backup. If the node belongs to a cluster with other voters, start it with --peer-listen and --seeds instead',
+    'Copy the folder, then run "tailrace repair" on it: that keeps the records of the streams. If the node belongs to a cluster with other voters, start it with --peer-listen and --seeds instead',
   );
 }
 

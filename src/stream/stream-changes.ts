@@ -13,7 +13,7 @@ import type { NewSnapshot, SnapshotPointer } from "../model/snapshot.ts";
 import { consumersName } from "../model/stream-name.ts";
 import { type StreamSettings, settingsInUse } from "../model/stream-settings.ts";
 import type { Replica } from "../replica/replica.ts";
-import { isCorruption, RejectedError } from "../replica/replica-errors.ts";
+import { isCorruption, NotLeaderError, RejectedError } from "../replica/replica-errors.ts";
 import type { AppendedBatch, Proposal } from "../replica/types.ts";
 import { controlKinds, type StateChange, type StoredTrim } from "../wire/control-kinds.ts";
 import { featuresOf } from "../wire/features.ts";
@@ -143,11 +143,13 @@ export class StreamChanges {
    */
   async #serialized<T>(change: () => Promise<T>, needsConfirmation = true): Promise<T> {
     const changed = (this.#last ?? Promise.resolve()).then(async () => {
+      const { replica } = this.#log;
       await this.#log.ready();
       if (needsConfirmation) {
         // rule confirm-before-change: otherwise a deposed leader could answer from stale state
         await this.#log.replica?.confirm();
         await this.#log.ready();
+        this.#checkReplica(replica);
       }
       return change();
     });
@@ -159,6 +161,16 @@ export class StreamChanges {
       // Release the promise, so that an idle stream holds no memory for it.
       if (this.#last === last) this.#last = undefined;
     }
+  }
+
+  /**
+   * Without its replica a stream looks empty, and has its first settings. That is true only on a standalone node.
+   * @throws {NotLeaderError} A recovery or a move has closed the replica.
+   */
+  #checkReplica(replica: Replica | undefined): void {
+    const log = this.#log;
+    if (log.context.logs.isStandalone || (replica !== undefined && log.replica === replica)) return;
+    throw new NotLeaderError(log.stored.id, null);
   }
 
   async #update(given: Partial<StreamSettings>, expectedVersion: number | undefined): Promise<void> {
@@ -179,8 +191,10 @@ export class StreamChanges {
       // rule mark-before-factor-changes: nobody polls an unmarked stream, so it would never get its replicas
       if (changesFactor) await log.context.markFactor(log.stored.id);
       // These may take seconds. Another node may have led the stream meanwhile, and changed its settings.
-      await log.replica?.confirm();
+      const { replica } = log;
+      await replica?.confirm();
       await log.ready();
+      this.#checkReplica(replica);
       if (log.machine.facts.settings.version !== now.version) return await this.#update(given, expectedVersion);
     }
     await this.#createAndAppend(controlKinds.settings, { ...settings, version: now.version + 1 });
@@ -188,6 +202,7 @@ export class StreamChanges {
 
   async #setSnapshot({ offset, contentType, value }: NewSnapshot): Promise<SnapshotPointer> {
     const log = this.#log;
+    this.#checkEndKnown(controlKinds.snapshot, offset);
     checkSnapshotOffset(log, offset);
     const replica = log.ensureReplica();
     const snapshot = { offset, contentType, value, hash: createHash("sha256").update(value).digest() };
@@ -200,13 +215,17 @@ export class StreamChanges {
       return this.#append(replica, controlKinds.snapshot, snapshot, { startsSegment, freesSpace: false });
     });
     // The batch has no effect if another node has led the stream meanwhile, and has saved or trimmed.
-    if (log.snapshotPointer?.offset !== offset) checkSnapshotOffset(log, offset);
+    if (log.snapshotPointer?.offset !== offset) {
+      this.#checkReplica(replica);
+      checkSnapshotOffset(log, offset);
+    }
     return present(log.snapshotPointer, "a committed snapshot has taken effect");
   }
 
   async #trim(offset: number, dropSnapshot: boolean): Promise<number> {
     const log = this.#log;
     const { name, logStart: before, highWatermark, replica } = log;
+    this.#checkEndKnown(controlKinds.trim, offset);
     if (offset > highWatermark) throw trimPastEnd(name, offset, { logStart: before, nextOffset: highWatermark });
     if (replica === undefined) return before;
     const logStart = Math.max(dropSnapshot ? offset : trimKeepingSnapshot(log, offset), before);
@@ -231,6 +250,11 @@ export class StreamChanges {
     if (baseIndex <= replica.storage.base.index) this.#checkQuota();
     await this.#moveStart(replica, { logStart, baseIndex });
     return log.logStart;
+  }
+
+  /** @throws {TailraceError} `damaged`: the offset is past the readable part of a corrupt log, and may be valid. */
+  #checkEndKnown({ words }: StateChange<unknown>, offset: number): void {
+    if (offset > this.#log.highWatermark) this.#log.replica?.storage.rejectIfIncomplete(words.verb);
   }
 
   async #retain(nowMicros: number | undefined): Promise<void> {

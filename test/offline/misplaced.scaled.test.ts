@@ -160,7 +160,7 @@ test("swapped names don't hide a corrupt batch", { timeout }, async () => {
   flip(data, second, 400_000);
   swap(data, first, second);
   const { stdout } = await runCli(nowhere, ["verify", data]);
-  assert.match(stdout.toString(), /lost from stream "large" .*\(1 record\)/);
+  assert.match(stdout.toString(), /lost from stream "large" .*offsets 5 to 9 \(5 records\)/);
   assert.match(stdout.toString(), /corrupt in 3 places/);
   const done = await runCli(nowhere, ["repair", data, "--accept-loss"]);
   assert.equal(done.code, 0);

@@ -4,7 +4,7 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
 import { run, runOk } from "../support/backups.ts";
-import { copied, fingerprint, place, segmentsOf, stoppedFolder } from "./folders.ts";
+import { copied, fingerprint, flip, place, segmentsOf, stoppedFolder } from "./folders.ts";
 
 test("a repair is bound to its plan's folder, flags and losses", { timeout: 120_000 }, async () => {
   const { data, large } = await stoppedFolder("SIGTERM");
@@ -27,15 +27,32 @@ test("a repair is bound to its plan's folder, flags and losses", { timeout: 120_
   await runOk("", ["repair", worse, "--new-disk-id", "--accept-loss"]);
   assert.match(await rejection(data, "--alone"), /is a plan for "tailrace repair", not for "tailrace repair --alone"/);
   assert.match(await runOk("", ["repair", data, "--plan", file]), /repaired: .*\nNext: start the node/);
-  assert.match(await runOk("", ["repair", data, "--plan", file]), /nothing to repair/);
+  assert.match(await runOk("", ["repair", data, "--plan", file]), /already carried out, so there is nothing to repair/);
+  const corruptAgain = copied(data);
+  fs.rmSync(path.join(corruptAgain, "journal/0"));
+  assert.match(await rejection(corruptAgain), /already carried out, and the folder has changed since/);
 
   await runOk("", ["repair", data, "--save-plan", file]);
   assert.deepEqual(JSON.parse(fs.readFileSync(file, "utf8")).losses, []);
   assert.match(await runOk("", ["repair", data, "--alone", "--save-plan", file]), /^small +records from offset 5 on$/m);
   assert.match(await rejection(worse, "--alone"), /the plan is for another data folder/);
 
+  await runOk("", ["repair", data, "--alone", "--plan", file]);
+  const repaired = fingerprint(data);
+  assert.match(await runOk("", ["repair", data, "--alone", "--plan", file]), /already carried out/);
+  assert.deepEqual(fingerprint(data), repaired);
+
   // As on a read-only file system, the temporary file can be neither written nor removed.
   const unwritable = await run("", ["repair", data, "--save-plan", path.join(path.dirname(file), "x".repeat(250))]);
   assert.match(unwritable.stderr, /cannot write .* Or use "--save-plan - > plan.json"/i);
   assert.match((await run("", ["repair", data, "--plan", "-"])).stderr, /standard input is empty.*"kubectl exec"/i);
+});
+
+test("verify announces the loss that the repair has", { timeout: 120_000 }, async () => {
+  const { data, large } = await stoppedFolder("SIGTERM");
+  flip(data, segmentsOf(data, large)[0] ?? assert.fail(), 400_000);
+  const lossIn = async (command: string, pattern: RegExp) => pattern.exec((await run("", [command, data])).stdout)?.[1];
+  const announced = await lossIn("verify", /lost from stream "large" .*?: (.*)/);
+  assert.equal(announced, await lossIn("repair", /"large".*; lost: (.*?);/));
+  assert.match(announced ?? "", /offsets 1 to \d+/);
 });

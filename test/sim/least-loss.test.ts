@@ -1,9 +1,11 @@
 /** An operator who follows the printed advice keeps every record that any disk still has. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Code, ConnectError } from "@connectrpc/connect";
 import { present } from "../../src/base/assert.ts";
-import { text } from "../../src/client/index.ts";
+import { type NodeClient, text, toRequestError } from "../../src/client/index.ts";
 import { findingsOf } from "../../src/cluster/diagnosis/findings.ts";
+import { planOf, previewAdvice, requestFor } from "../../src/cluster/diagnosis/recovery.ts";
 import type { NodeHost } from "../../src/node/host.ts";
 import { changingFolder } from "../../src/offline/check/open-folder.ts";
 import { repairOn } from "../../src/offline/repair.ts";
@@ -19,9 +21,9 @@ import { all } from "../client/support/all.ts";
 /** So large that each record goes to a segment. */
 const largeBytes = 20_000;
 
-function scenario(name: string, shape: Partial<Shape>, steps: (stage: Stage) => Promise<void>): void {
+function scenario(name: string, shape: Partial<Shape>, steps: (stage: Stage) => Promise<void>, seed = 1): void {
   test(name, { timeout: 120_000 }, async () => {
-    const world = new World(1);
+    const world = new World(seed);
     const whole = { voters: 1, observers: 0, spares: 0, isStandalone: false, ...shape };
     await simulate(world, async () => {
       const stage = await openStage(world, { shape: whole, hasFewReplicas: false, provoked: [] });
@@ -231,3 +233,179 @@ scenario(
     }
   },
 );
+
+scenario("a corrupt only copy repairs itself from an observer that is behind", { observers: 1 }, async (stage) => {
+  const [voter, observer] = [stage.scene.cluster.machineOf("a"), stage.scene.cluster.machineOf("b")];
+  await fill(stage, "s", 10, { bytes: largeBytes });
+  await observer.switchOff();
+  await fill(stage, "s", 10, { bytes: largeBytes, first: 10 });
+  await voter.switchOff();
+  await flip(stage, voter, "<s 5>");
+  for (const machine of [voter, observer]) machine.switchOn();
+  await stage.scene.world.sleep(30_000);
+
+  await assertHas(stage, "s", 20);
+  await fill(stage, "s", 1, { first: 20 });
+});
+
+for (const [what, marker] of [
+  ["a record", "<single 5>"],
+  ["its first batch", undefined],
+] as const) {
+  scenario(
+    `everything names the repair and the folder if an only copy has lost ${what}`,
+    { voters: 3 },
+    async (stage) => {
+      const { operator, scene } = stage;
+      await fill(stage, "single", 10, { bytes: largeBytes, replicationFactor: 1 });
+      const holder = await holderOf(stage, "single");
+      await holder.switchOff();
+      if (marker) await flip(stage, holder, marker);
+      else {
+        const { id } = present((await copiesOn(holder)).get("single"), "the node has the stream");
+        filesOf(holder, id)[0]?.node.corrupt(20, Uint8Array.of(0xff));
+        operator.damaged.add(holder);
+      }
+      holder.switchOn();
+      await scene.world.sleep(30_000);
+
+      const command = new RegExp(`stop (the node|node ${holder.nodeId}), and run "tailrace repair ${dataFolder}"`);
+      assert.match(holder.advice, command);
+      assert.match(await statusText(stage), command);
+      assert.match(previewAdvice(present(await operator.commands.preview([]), "it answers"), []).join(), command);
+      for (const { url } of scene.cluster.running) {
+        const append = scene.cluster.through(url, ({ services }) =>
+          services.log.append({ stream: "single", records: [{}] }),
+        );
+        await assert.rejects(append, (error) => command.test(toRequestError(error).todo));
+      }
+      await holder.switchOff();
+      await repairAndStart(stage, holder);
+    },
+  );
+}
+
+scenario("without a majority, an append blames the cluster's leader, not a creation", { voters: 3 }, async (stage) => {
+  const { cluster, world } = stage.scene;
+  await fill(stage, "s", 1);
+  const machines = cluster.running;
+  await crash(...machines);
+  const first = cluster.machineOf("a");
+  first.switchOn();
+  await world.sleep(15_000);
+  const append = cluster.through(first.url, ({ services }) => services.log.append({ stream: "s", records: [{}] }));
+  await assert.rejects(append, /Cannot append to stream "s": the (cluster|stream) had no leader/);
+  for (const machine of machines) machine.switchOn();
+});
+
+scenario("a recovery's plan gives up nothing when it is applied again", { voters: 3 }, async (stage) => {
+  const { app, operator, scene } = stage;
+  await fill(stage, "s", 3, { replicationFactor: 1 });
+  const holder = await holderOf(stage, "s");
+  const apply = async () => {
+    const { url } = present(
+      scene.cluster.running.find((machine) => machine !== holder),
+      "another node runs",
+    );
+    return await scene.cluster.through(url, ({ services }) => services.cluster.recoverStreams(requestFor(plan)));
+  };
+  await holder.switchOff();
+  operator.wipe(holder);
+  holder.switchOn();
+  await scene.world.sleep(15_000);
+  const named = [holder.nodeId];
+  const plan = present(planOf(present(await operator.commands.preview(named), "it answers"), named), "there is a plan");
+  await apply();
+  await operator.cure();
+  await fill(stage, "s", 5);
+  assert.equal(await holderOf(stage, "s"), holder);
+  assert.deepEqual((await apply()).streams, []);
+
+  await holder.switchOff();
+  await scene.world.sleep(15_000);
+  await assert.rejects(apply(), /already carried out/);
+
+  holder.switchOn();
+  await operator.cure();
+  await assertHas(stage, "s", 5);
+  assert.equal((await app.client.stream("s").describe())?.branches?.length, 1);
+});
+
+/** Each is valid before and after a recovery that keeps the stream's ten records. */
+const validCalls: Record<string, (services: NodeClient, count: number) => Promise<unknown>> = {
+  trim: ({ streams }) => streams.trimStream({ name: "s", logStart: 2n }),
+  snapshot: ({ streams }) => streams.setSnapshot({ name: "s", offset: 8n, value: new Uint8Array(1) }),
+  cursor: ({ consumers }) => consumers.commitCursor({ stream: "s", cursor: "reader", offset: 10n }),
+  read: ({ log }) => log.read({ stream: "s", start: { at: { case: "offset", value: 9n } } }),
+  async fork({ streams }, count) {
+    // The limit on streams is low.
+    if (count % 10 === 0)
+      assert.equal((await streams.forkStream({ name: `fork-${count}`, source: "s" })).endOffset, 10n);
+  },
+  async describe({ streams }) {
+    assert.equal((await streams.getStream({ name: "s" })).stream?.highWatermark, 10n);
+  },
+  async "linearizable snapshot"({ streams }) {
+    assert.equal((await streams.getSnapshot({ name: "s", linearizable: true })).highWatermark, 10n);
+  },
+  async "expected offset"({ log }) {
+    const rejected = await log.append({ stream: "s", records: [{}], expectedOffset: 0n }).catch((error) => error);
+    if (!/the next offset is 10\b/.test(rejected.message)) throw rejected;
+  },
+};
+
+for (const seed of [1, 2]) {
+  scenario(
+    `valid calls during a recovery wait or are unavailable, with seed ${seed}`,
+    { voters: 3, observers: 1 },
+    async (stage) => {
+      const { app, operator, scene } = stage;
+      const { cluster, world } = scene;
+      await fill(stage, "s", 10, { replicationFactor: 2 });
+      await app.client.stream("s").trim(2);
+      const holder = await holderOf(stage, "s");
+      await holder.switchOff();
+      operator.wipe(holder);
+      holder.switchOn();
+      await world.sleep(15_000);
+      // The chosen copy is closed while it becomes the only voter.
+      for (const { disk } of cluster.running) disk.slowness = 20;
+      const wrong = new Set<string>();
+      let [isRecovered, calls] = [false, 0];
+      const repeat = async (url: string, name: string, call: (typeof validCalls)[string]) => {
+        for (; !isRecovered; await world.sleep(app.random.between(1, 40))) {
+          await cluster
+            .through(url, ({ services }) => call(services, calls++))
+            .catch((error) => ConnectError.from(error).code === Code.Unavailable || wrong.add(`${name}: ${error}`));
+        }
+      };
+      const loops = cluster.running.flatMap(({ url }) =>
+        Object.entries(validCalls).map(([name, call]) => repeat(url, name, call)),
+      );
+      await world.sleep(500);
+      assert.ok(await operator.recover([holder.nodeId]));
+      await world.sleep(500);
+      isRecovered = true;
+      await Promise.all(loops);
+      for (const { disk } of cluster.running) disk.slowness = 1;
+      assert.deepEqual([...wrong], []);
+    },
+    seed,
+  );
+}
+
+scenario("a repaired only voter does without an observer that a recovery names", { observers: 1 }, async (stage) => {
+  const { operator, scene } = stage;
+  const [voter, observer] = [scene.cluster.machineOf("a"), scene.cluster.machineOf("b")];
+  await fill(stage, "s", 10, { bytes: largeBytes });
+  await Promise.all([voter.switchOff(), observer.switchOff()]);
+  operator.wipe(observer);
+  await flip(stage, voter, "<s 5>");
+  await repairAndStart(stage, voter);
+  await scene.world.sleep(20_000);
+
+  assert.ok(await operator.recover(["b"]));
+
+  await assertHas(stage, "s", 5);
+  observer.switchOn();
+});

@@ -52,6 +52,7 @@ interface Stored {
 
 export class MemoryFolder implements DataFolder {
   readonly corruptLogs = 0;
+  readonly path = "/data";
   readonly nodeId = "node";
   readonly diskId = new Uint8Array(16).fill(7);
   readonly incarnation = 1;
@@ -231,6 +232,7 @@ class MemoryLog implements GroupLog {
   readonly generation = 0;
   note: Uint8Array = new Uint8Array(0);
   readonly corruption = undefined;
+  readonly dataFolder = "/data";
   #commitIndex = 0;
   /** Batches below this index are truncated, but stay in `batches`, which is indexed by position. */
   #baseIndex: number;

@@ -81,10 +81,11 @@ export function readPlan(file: string, command: LossPlan["command"]): LossPlan {
 function parse(text: string): LossPlan | undefined {
   try {
     const plan: Partial<LossPlan> & { format?: unknown } = JSON.parse(text);
-    const { command, subject, lostNodes, losses } = plan;
+    const { command, subject, lostNodes, losses, epoch = 0 } = plan;
     if (plan.format !== format || typeof command !== "string" || typeof subject !== "string") return undefined;
     if (!lostNodes?.every((node) => typeof node === "string") || !losses?.every(isLoss)) return undefined;
-    return { command, subject, lostNodes, losses };
+    if (!Number.isSafeInteger(epoch) || epoch < 0) return undefined;
+    return { command, subject, lostNodes, losses, epoch: plan.epoch };
   } catch {
     return undefined;
   }

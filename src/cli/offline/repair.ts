@@ -17,7 +17,7 @@ import { type Print, planFor, type RepairOptions, repairOn } from "../../offline
 import { planLines } from "../../offline/repair-lines.ts";
 import { lossPlanOf } from "../../offline/repair-losses.ts";
 import { isNeeded, losesNothing, startingEmpty } from "../../offline/repair-plan.ts";
-import { corruptionsIn, findingLines, isCorrupt, jsonOfCheck } from "../../offline/report.ts";
+import { corruptionsIn, findingLines, isCorrupt, jsonOfCheck, startFirstLines } from "../../offline/report.ts";
 import { giveUpObservers } from "../../offline/without-observers.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { lossLines, type PlanOptions, printPreview, readPlan, savePlan } from "../common/plan-file.ts";
@@ -137,6 +137,7 @@ async function showPlan(folder: string, options: RepairFlags, report: Report): P
         ...(file !== undefined && options.alone ? [endsNote] : []),
         ...(options.alone && emptied > 0 ? [emptiedNote(emptied)] : []),
         ...(losesNothing(plan) ? ["The repair loses nothing."] : []),
+        ...(options.alone || options.newDiskId ? [] : startFirstLines(checked)),
         `Nothing was changed. Back up the folder, then run ${next}`,
       ]);
       return isIntact || file !== undefined ? exitCodes.ok : exitCodes.failed;

@@ -10,7 +10,14 @@ import { isDiskFailure } from "../../log/disk/files.ts";
 import { diskAdvice } from "../../model/disk-advice.ts";
 import { type CheckedFolder, type CheckOptions, checkFolder } from "../../offline/check/folder-check.ts";
 import { type ReadFolder, readingFolder } from "../../offline/check/open-folder.ts";
-import { corruptionsIn, findingLines, isCorrupt, jsonOfCheck, summaryLine } from "../../offline/report.ts";
+import {
+  corruptionsIn,
+  findingLines,
+  isCorrupt,
+  jsonOfCheck,
+  startFirstLines,
+  summaryLine,
+} from "../../offline/report.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { standardOutput } from "../common/output.ts";
 import { openBar, type Progress } from "../common/progress.ts";
@@ -39,7 +46,10 @@ async function printReport(checked: CheckedFolder, elapsedMs: number, options: V
   const lines = shown.flatMap((finding) => findingLines(checked, finding));
   if (isCorrupt(checked) || !options.quiet) lines.push(summaryLine(checked, elapsedMs));
   if (isCorrupt(checked))
-    lines.push(`"tailrace repair ${shellWord(checked.path)}" shows what can be kept. It changes nothing`);
+    lines.push(
+      ...startFirstLines(checked),
+      `"tailrace repair ${shellWord(checked.path)}" shows what can be kept. It changes nothing`,
+    );
   if (lines.length > 0) await output.write(`${lines.join("\n")}\n`);
 }
 

@@ -6,13 +6,14 @@ import type { MessageInitShape } from "@bufbuild/protobuf";
 import { shellWord } from "../../base/shell-word.ts";
 import { resumeHint } from "../../model/branch.ts";
 import type { LossPlan } from "../../model/loss-plan.ts";
+import { repairStep } from "../../model/repair-advice.ts";
 import type {
   RecoveredStream,
   RecoverStreamsRequestSchema,
   RecoverStreamsResponse,
 } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { toPosition } from "../../wire/position.ts";
-import { plannedLossMessage } from "../../wire/recovery.ts";
+import { epochIn, planMessage } from "../../wire/recovery.ts";
 
 export const lossNotices = [
   "Lost offsets are reused. Cursors, groups and subscriptions have moved back to match: do the same for readers that keep their own offset.",
@@ -31,16 +32,12 @@ export function planOf(preview: RecoverStreamsResponse, lostNodes: readonly stri
       from: toPosition(endOffset, "end_offset"),
       term: toPosition(lastTerm, "last_term"),
     }));
-  return { command: "cluster recover", subject: clusterId, lostNodes, losses };
+  return { command: "cluster recover", subject: clusterId, lostNodes, losses, ...epochIn(preview) };
 }
 
-export function requestFor({
-  subject,
-  lostNodes,
-  losses,
-}: LossPlan): MessageInitShape<typeof RecoverStreamsRequestSchema> {
+export function requestFor(plan: LossPlan): MessageInitShape<typeof RecoverStreamsRequestSchema> {
   // rule plan-does-not-accept-loss: a node that ignores the plan must change nothing
-  return { lostNodeIds: [...lostNodes], plan: { clusterId: subject, losses: losses.map(plannedLossMessage) } };
+  return { lostNodeIds: [...plan.lostNodes], plan: planMessage(plan) };
 }
 
 /** The advice before a recovery. The last line is the next step. @param planFile The saved plan, if any. */
@@ -69,8 +66,12 @@ export function previewAdvice(preview: RecoverStreamsResponse, named: readonly s
   ].filter((line) => line !== false);
   const condition = nodes.length === 0 ? "" : `only if the disks of ${nodes.join(", ")} are lost for good, `;
   const plan = `${condition}run "${planFile === undefined ? saveCommand(nodes) : `tailrace cluster recover --plan ${shellWord(planFile)}`}"`;
-  const [toRepair] = repairFirst(streams);
-  return [...lines, `Next: ${toRepair === undefined ? plan : `${repairStep(toRepair)}. To do without, ${plan}`}.`];
+  // A corrupt copy may have records that the intact ones lack.
+  const [node] = [...streams.flatMap(({ corrupt, nodeId }) => (corrupt ? nodeId : [])), ...corrupt];
+  if (node === undefined) return [...lines, `Next: ${plan}.`];
+  // A recovery leaves a stream alone if its best copy is corrupt.
+  const instead = streams.every(({ corrupt }) => corrupt) && named.length === 0 ? "" : `. To do without, ${plan}`;
+  return [...lines, `Next: ${repairStep({ node, folder: preview.dataFolders[node] })}${instead}.`];
 }
 
 /** The advice after a recovery. The last line is the next step. */
@@ -84,8 +85,8 @@ export function outcomeAdvice(outcome: RecoverStreamsResponse, plan: Pick<LossPl
     ...(mayHaveRecovered ? lossNotices : []),
   ].filter((line) => line !== false);
   const waiting = streams.filter(({ recovered }) => !recovered);
-  const toRepair = waiting.find(({ corrupt }) => corrupt);
-  if (toRepair) return [...lines, `Next: ${repairStep(toRepair.nodeId)}.`];
+  const node = waiting.find(({ corrupt }) => corrupt)?.nodeId;
+  if (node !== undefined) return [...lines, `Next: ${repairStep({ node, folder: outcome.dataFolders[node] })}.`];
   if (waiting.length > 0) return [...lines, `Next: run "${saveCommand(named)}" for the streams that are left.`];
   const start =
     downNodeIds.length === 0
@@ -103,16 +104,6 @@ export function unnamedIn({ streams, downNodeIds }: RecoverStreamsResponse, name
 
 function corruptIn(streams: readonly RecoveredStream[]): string[] {
   return [...new Set(streams.flatMap(({ corruptNodeIds }) => corruptNodeIds))].sort();
-}
-
-/** The nodes whose corrupt copies are the best or the last ones of a stream. */
-function repairFirst(streams: readonly RecoveredStream[]): string[] {
-  const best = streams.flatMap(({ corrupt, nodeId }) => (corrupt ? nodeId : []));
-  return [...best, ...corruptIn(streams.filter(({ nodeId }) => nodeId === ""))];
-}
-
-function repairStep(node: string): string {
-  return `stop node ${node}, and run "tailrace repair DIR" on its data folder`;
 }
 
 function saveCommand(nodes: readonly string[]): string {

@@ -7,6 +7,7 @@ import { Code, ConnectError } from "@connectrpc/connect";
 import { errorMessageOf } from "../../base/thrown.ts";
 import { systemHash } from "../../host/hash.ts";
 import { isShortLived } from "../../model/lifetime.ts";
+import { repairStep } from "../../model/repair-advice.ts";
 import { askCopies } from "../../peer/copies.ts";
 import { askActiveClients, askClock, askLoopDelay } from "../../peer/health.ts";
 import { PeerNetwork } from "../../peer/peer-network.ts";
@@ -46,6 +47,9 @@ export async function startReplication(joined: Joined): Promise<Replicating> {
   const { options, current, folder, node, clusterId, membership, connect, throttledLog } = joined;
   const { logger, traces, disposal } = options;
   const describe = (id: number) => current.describeStream(id);
+  const observers = () => joined.others.mayBeUp().flatMap(({ id, role }) => (role === "observer" ? id : []));
+  const isOnlyCopy = (id: number): boolean => driver.group(id)?.isSoleVoter === true && observers().length === 0;
+  const eventLog = { logger, dataFolder: options.dataFolder, describe, isOnlyCopy };
   const watch = new ReplicationWatch({
     missedAfterMs: missedAfterHeartbeats * lanSettings.heartbeatMs,
     nowMs: () => options.host.clock.monotonicMs(),
@@ -91,9 +95,10 @@ export async function startReplication(joined: Joined): Promise<Replicating> {
     settings: lanSettings,
     broken: options.fault.raise,
     traces,
+    observers,
     stepped: (input, effects) => {
       watch.stepped(input, effects);
-      logRaftEvents(effects, logger, describe);
+      logRaftEvents(effects, eventLog);
     },
   });
   disposal.defer("peers", () => driver.stop());
@@ -179,7 +184,11 @@ function replicasOf(
     },
     repairFailed: (group, { offset, why, isHopeless }) => {
       const what = `The log of ${current.describeStream(group)} is corrupt from offset ${offset} on, and can't be repaired from other nodes`;
-      logger.warn({ streamId: group, offset, why, isHopeless }, `${what}: ${why}`);
+      // A hopeless replica is rebuilt from the others.
+      const hint = isHopeless
+        ? ""
+        : `. Start the nodes that are down. If none is down, ${repairStep({ folder: folder.path })}`;
+      logger.warn({ streamId: group, offset, why, isHopeless }, `${what}: ${why}${hint}`);
     },
     left: ({ id, creation }) => {
       watch.left += 1;

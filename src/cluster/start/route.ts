@@ -206,7 +206,7 @@ export function catalogueProblem({ driver }: Replicating): string | undefined {
       ? "The only voter has lost data that another node still has. Stop all nodes, keep their folders, and continue with the most " +
         'complete one: see "A majority is lost" in docs/reference/cluster-recovery.md'
       : "Stop any node that runs on a disk snapshot, then restart this one. " +
-        "If it stops again, move its data folder away, keep it, and start with an empty one";
+        "If it stops again, move its data folder away, and start with an empty one. Keep the old folder: it may have the only copies of streams";
   return `its catalogue is stopped, because it conflicts with another node's, so it leads and copies no stream. ${todo}`;
 }
 

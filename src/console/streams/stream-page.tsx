@@ -78,7 +78,7 @@ function ViewedStream({ name }: { readonly name: string }): VNode {
       )}
       {shown?.state === StreamState.READ_ONLY && (
         <Notice tone="bad" title="This stream accepts no appends, because its data is corrupt">
-          Restore a backup, or stop the node and run <code>tailrace repair</code> on its data folder.
+          Unless another node has an intact copy, stop the node and run <code>tailrace repair</code> on its data folder.
         </Notice>
       )}
       <Loaded query={query}>{(live) => live && <Contents key={String(live.stream.id)} {...live} />}</Loaded>

@@ -72,7 +72,7 @@ export function readId(file: Uint8Array, path: string, hash: Hash): FolderId {
   if (!isValidId(file, hash)) {
     throw new DataFolderError(
       `${path} is corrupt. It identifies this data folder, and the journal can't be read without it`,
-      "Restore this file from a copy of the same folder",
+      'Run "tailrace repair" on the folder, which corrects one wrong byte. Otherwise restore this file from a copy of the same folder',
     );
   }
   if (view.getUint32(at.versionAt, true) !== formatVersion) throw newerVersion(`The data folder (${path})`);

@@ -303,5 +303,7 @@ export const restoreDraftName = "restore.new";
 export const peersMarkerName = "peers";
 /** See `log/members-file.ts`. */
 export const membersFileName = "members";
+/** See `offline/repair-count.ts`. */
+export const repairCountName = "repair-count";
 /** See `repaired-marker.ts`. */
 export const repairedMarkerName = "repaired";

@@ -138,7 +138,7 @@ async function rejectNewerGroups(
 function olderJournal(file: string): DataFolderError {
   return new DataFolderError(
     `The journal of the data folder is older than its streams: it does not refer to ${inDataFolder(file)}. It may be from an earlier copy`,
-    'Restore the whole data folder from a single backup, or run "tailrace repair" on the folder. The repair keeps all records that are in segments',
+    'Copy the whole folder again from its original, if that still exists. Otherwise run "tailrace repair" on the folder, which keeps all records that are in segments',
   );
 }
 

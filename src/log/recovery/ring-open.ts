@@ -211,7 +211,7 @@ export async function rejectForeignFiles(disk: DiskReads, path: string): Promise
   if (foreign === undefined) return;
   throw new DataFolderError(
     `${path} is not a tailrace data folder: it contains ${foreign}, and no id file`,
-    "Choose an empty or new folder, or restore the id file of this one",
+    "If it was a data folder, restore its id file, and keep everything else. Otherwise choose an empty or new folder",
   );
 }
 

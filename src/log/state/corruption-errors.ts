@@ -39,7 +39,8 @@ export function missingIn(folder: string, what: string, group: number): Tailrace
   return unreadable(group, `${inDataFolder(folder)} has no segment with ${what}`);
 }
 
-const restoreHint = 'Stop the node, then run "tailrace repair" on its data folder or restore a whole backup';
+const restoreHint =
+  'Stop the node, then run "tailrace repair" on its data folder. Restore a backup only if it has more than the repair keeps';
 
 /** The error for a read that found corruption. */
 export function unreadable(group: number, why: string, todo = restoreHint): TailraceError {

@@ -194,6 +194,8 @@ export interface GroupLog {
   readonly storedBytes: number;
   /** Describes the log's corruption, if any. A corrupt log rejects appends, and reads stop at the corrupt batch. */
   readonly corruption: string | undefined;
+  /** The path of the data folder that has the log. */
+  readonly dataFolder: string;
   /** @throws {TailraceError} `damaged`: recovery found the log incomplete, which can't be repaired in place. */
   rejectIfIncomplete(action: string): void;
   /** Attaches the state machine. Without one, the log accepts every proposal, and its checkpoints are empty. */
@@ -437,6 +439,7 @@ export interface ScrubMetrics {
 
 /** All logs of a node, and the journal that they share. */
 export interface DataFolder {
+  readonly path: string;
   readonly nodeId: string;
   /** 16 bytes. */
   readonly diskId: Uint8Array;

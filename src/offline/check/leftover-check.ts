@@ -4,7 +4,13 @@
  */
 import type { DiskReads } from "../../host/disk.ts";
 import { isVolumeEntry } from "../../log/disk/volume-entries.ts";
-import { isSegmentFile, membersFileName, peersMarkerName, repairedMarkerName } from "../../log/format/format.ts";
+import {
+  isSegmentFile,
+  membersFileName,
+  peersMarkerName,
+  repairCountName,
+  repairedMarkerName,
+} from "../../log/format/format.ts";
 import { draftName } from "../../log/recovery/new-journal.ts";
 import { leftoversIn } from "../../log/segments/segment-files.ts";
 import type { Finding } from "./finding.ts";
@@ -20,6 +26,7 @@ const ours = new Set([
   "policy",
   peersMarkerName,
   membersFileName,
+  repairCountName,
   `${membersFileName}.new`,
 ]);
 const removedAtStart = "left over from a crash. The next start removes it";

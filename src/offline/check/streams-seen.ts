@@ -36,6 +36,8 @@ export class StreamsSeen {
   readonly deleted = new Set<number>();
   /** For each stream, the index of its last change after a gap in the catalogue. Id 0 stands for the defaults and quotas. */
   readonly laterChanges = new Map<number, number>();
+  /** The index after the catalogue's last valid change, except for reports of its uptime. */
+  changedEnd = 0;
   /** Streams whose close is in the intact prefix of their log. */
   readonly closed = new Set<number>();
   /** Streams whose close comes after a corrupt batch. */
@@ -149,6 +151,7 @@ export class StreamsSeen {
     const change = decodeMetaChange(batch.payload);
     if (change === undefined) return;
     const { index, appendTimeMicros: micros } = batch;
+    if (change.kind !== "served") this.changedEnd = index + 1;
     const entries: Entries = {
       get: (id) => (isConnected ? this.catalogue : this.#seen).get(id),
       // After a gap, the deletion of the name's earlier stream may be lost.

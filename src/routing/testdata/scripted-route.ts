@@ -225,6 +225,7 @@ export class ScriptedGroup {
         },
         storedBytes: 0,
         corruption: undefined,
+        dataFolder: "/data",
         segmentSizes: never,
         rejectIfIncomplete: never,
       },

@@ -34,7 +34,7 @@ import {
   type WatchServersResponse,
   WatchServersResponseSchema,
 } from "../../../wire/gen/tailrace/v1/cluster_pb.ts";
-import { plannedLossIn } from "../../../wire/recovery.ts";
+import { epochField, planIn } from "../../../wire/recovery.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openCluster, stopping } from "../context.ts";
 import { operationsOf } from "../operation.ts";
@@ -156,13 +156,21 @@ async function recoverStreams(
   call: Call,
 ): Promise<RecoverStreamsResponse> {
   const lostNodes = [...new Set(lostNodeIds.map((id) => nodeIdOf(id, "lost_node_ids")))];
-  const planned = plan && { subject: plan.clusterId, losses: plan.losses.map(plannedLossIn) };
+  const planned = plan && planIn(plan);
   const request = { lostNodes, accepted: planned ?? (acceptLoss ? ("any" as const) : undefined) };
-  const { clusterId, streams, down } = await call.race(openCluster(api).recoverStreams(request, call));
+  const {
+    clusterId,
+    streams,
+    down,
+    epoch,
+    dataFolders = {},
+  } = await call.race(openCluster(api).recoverStreams(request, call));
   return create(RecoverStreamsResponseSchema, {
     clusterId,
     streams: streams.map(recoveredMessage),
     downNodeIds: [...down],
+    dataFolders,
+    ...epochField(epoch),
   });
 }
 

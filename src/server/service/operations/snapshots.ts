@@ -47,8 +47,8 @@ export async function setSnapshot(
   if (value.length > api.limits.batchMaxBytes) throw snapshotTooLarge(name, api.limits.batchMaxBytes, value.length);
   api.clients.appending(call, value.length);
   const here = async (stream: Stream) => {
+    if (digest.length > 0 || call.stamp !== undefined) await stream.confirm();
     if (digest.length > 0) {
-      await stream.confirm();
       checkSnapshotOffset(stream, offset);
       await proveHistory(stream, offset, digest).catch((error: unknown) => {
         // Another caller may have saved and trimmed meanwhile.

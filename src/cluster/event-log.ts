@@ -59,7 +59,7 @@ export interface EventLogContext {
   readonly logger: Logger;
   readonly dataFolder: string;
   readonly describe: (streamId: number) => string;
-  /** Whether no other voter has the stream, and no observer runs. */
+  /** Whether no other voter has the stream, and no observer is known. */
   readonly isOnlyCopy: (streamId: number) => boolean;
 }
 

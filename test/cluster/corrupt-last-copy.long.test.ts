@@ -91,7 +91,8 @@ test("without a repair, a recovery gives up a corrupt last copy, and says so", o
     const { corrupt, down, isQuarantined } = await loseMajority(cluster, 2n);
     assert.match(await recover(corrupt, down), /^orders +none +all records/m);
     await assertContinuesAfter(corrupt, []);
-    assert.ok(isQuarantined());
+    // The stream may continue on the third node, which has a blank copy too. The corrupt log is then rebuilt later.
     await until(() => /the earlier copy on this node is now in aside\/1/.test(corrupt.output));
+    assert.ok(isQuarantined());
   }),
 );

@@ -71,7 +71,10 @@ export function previewAdvice(preview: RecoverStreamsResponse, named: readonly s
   if (node === undefined) return [...lines, `Next: ${plan}.`];
   // A recovery leaves a stream alone if its best copy is corrupt.
   const instead = streams.every(({ corrupt }) => corrupt) && named.length === 0 ? "" : `. To do without, ${plan}`;
-  return [...lines, `Next: ${repairStep({ node, folder: preview.dataFolders[node] })}${instead}.`];
+  const awaited = downNodeIds.filter((id) => !named.includes(id));
+  const start =
+    awaited.length === 0 ? "" : `start ${awaited.join(", ")}, whose copies may be intact. Only if that is impossible, `;
+  return [...lines, `Next: ${start}${repairStep({ node, folder: preview.dataFolders[node] })}${instead}.`];
 }
 
 /** The advice after a recovery. The last line is the next step. */

@@ -48,7 +48,9 @@ export async function startReplication(joined: Joined): Promise<Replicating> {
   const { logger, traces, disposal } = options;
   const describe = (id: number) => current.describeStream(id);
   const observers = () => joined.others.mayBeUp().flatMap(({ id, role }) => (role === "observer" ? id : []));
-  const isOnlyCopy = (id: number): boolean => driver.group(id)?.isSoleVoter === true && observers().length === 0;
+  const knownObservers = () => current.routing?.streams.catalogue.facts.chosen.observers ?? [];
+  const isOnlyCopy = (id: number): boolean =>
+    driver.group(id)?.isSoleVoter === true && observers().length + knownObservers().length === 0;
   const eventLog = { logger, dataFolder: options.dataFolder, describe, isOnlyCopy };
   const watch = new ReplicationWatch({
     missedAfterMs: missedAfterHeartbeats * lanSettings.heartbeatMs,

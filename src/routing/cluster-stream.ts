@@ -625,8 +625,9 @@ export class ClusterStream implements ServedStream {
   /** Converts the errors of a replica that knows no leader, or is corrupt. */
   #explain(label: RequestLabel, error: unknown): unknown {
     if (isCorruption(error) && !(error instanceof ArchiveDamageError)) {
-      const place = { node: this.#context.peers.self, folder: this.#local.log.replica?.storage.dataFolder };
-      return corruptCopy(label, error.why, error.facts, place);
+      const { replica } = this.#local.log;
+      const place = { node: this.#context.peers.self, folder: replica?.storage.dataFolder };
+      return corruptCopy(label, error.why, error.facts, replica?.status.isSoleVoter ? place : undefined);
     }
     const isLeaderless = error instanceof NotLeaderError || error instanceof RejectedError;
     return isLeaderless ? noLeader(label, this.#context.limits) : error;

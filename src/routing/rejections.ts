@@ -63,9 +63,12 @@ export function corruptCopy(
   { what }: RequestLabel,
   why: string,
   facts: ErrorFacts,
-  place: Parameters<typeof repairStep>[0] = {},
+  onlyCopy?: Parameters<typeof repairStep>[0],
 ): TailraceError {
-  const todo = `No other node could serve these records. Unless a node that is down has a copy, ${repairStep(place)}`;
+  const step = onlyCopy
+    ? repairStep(onlyCopy)
+    : 'run "tailrace repair" on the folder that "tailrace cluster recover" names';
+  const todo = `No other node could serve these records. Unless a node that is down has a copy, ${step}`;
   return new TailraceError("damaged", { what, why, todo }, facts);
 }
 

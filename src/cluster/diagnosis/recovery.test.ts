@@ -38,7 +38,13 @@ test("each step names the next one", () => {
     previewAdvice(response([], {}), [], "my plan"),
     previewAdvice(response([], { nodeId: "", corruptNodeIds: ["b"] }), []),
     previewAdvice(response([], { corruptNodeIds: ["b"] }), []),
-    previewAdvice({ ...response([], { corrupt: true }), dataFolders: { a: "/data" } }, []),
+    previewAdvice(
+      {
+        ...response([], { corrupt: true }),
+        dataFolders: [{ $typeName: "tailrace.v1.NodeFolder", nodeId: "a", path: "/data" }],
+      },
+      [],
+    ),
     previewAdvice(response(["o"], { corrupt: true }), []),
     outcomeAdvice(response(["d"], { recovered: true }), { lostNodes: ["b", "d"], losses: [] }),
     outcomeAdvice(response(["d"], {}), { lostNodes: ["d"], losses: [] }),

@@ -74,7 +74,7 @@ export function previewAdvice(preview: RecoverStreamsResponse, named: readonly s
   const awaited = downNodeIds.filter((id) => !named.includes(id));
   const start =
     awaited.length === 0 ? "" : `start ${awaited.join(", ")}, whose copies may be intact. Only if that is impossible, `;
-  return [...lines, `Next: ${start}${repairStep({ node, folder: preview.dataFolders[node] })}${instead}.`];
+  return [...lines, `Next: ${start}${repairStep({ node, folder: folderOf(preview, node) })}${instead}.`];
 }
 
 /** The advice after a recovery. The last line is the next step. */
@@ -89,7 +89,7 @@ export function outcomeAdvice(outcome: RecoverStreamsResponse, plan: Pick<LossPl
   ].filter((line) => line !== false);
   const waiting = streams.filter(({ recovered }) => !recovered);
   const node = waiting.find(({ corrupt }) => corrupt)?.nodeId;
-  if (node !== undefined) return [...lines, `Next: ${repairStep({ node, folder: outcome.dataFolders[node] })}.`];
+  if (node !== undefined) return [...lines, `Next: ${repairStep({ node, folder: folderOf(outcome, node) })}.`];
   if (waiting.length > 0) return [...lines, `Next: run "${saveCommand(named)}" for the streams that are left.`];
   const start =
     downNodeIds.length === 0
@@ -111,4 +111,8 @@ function corruptIn(streams: readonly RecoveredStream[]): string[] {
 
 function saveCommand(nodes: readonly string[]): string {
   return ["tailrace cluster recover", ...nodes, "--save-plan plan.json"].join(" ");
+}
+
+function folderOf({ dataFolders }: Pick<RecoverStreamsResponse, "dataFolders">, node: string): string | undefined {
+  return dataFolders.find(({ nodeId }) => nodeId === node)?.path;
 }

@@ -169,7 +169,7 @@ async function recoverStreams(
     clusterId,
     streams: streams.map(recoveredMessage),
     downNodeIds: [...down],
-    dataFolders,
+    dataFolders: Object.entries(dataFolders).map(([nodeId, path]) => ({ nodeId, path })),
     ...epochField(epoch),
   });
 }

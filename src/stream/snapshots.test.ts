@@ -165,6 +165,20 @@ test("a read that a trim overtakes returns the later snapshot", async () => {
   assert.deepEqual(await stateOf(stream), [6, "later"]);
 });
 
+test("a read doesn't return a snapshot whose record was trimmed meanwhile", async () => {
+  const { stream } = await setUp();
+  await stream.setSnapshot(at(3));
+  const { readLog } = stream;
+  stream.readLog = async (range) => {
+    stream.readLog = readLog;
+    const batches = await stream.readLog(range);
+    await stream.setSnapshot(at(5, "later"));
+    await stream.trim(5);
+    return batches;
+  };
+  assert.deepEqual(await stateOf(stream), [5, "later"]);
+});
+
 test("a lost batch is reported, and saving the same state repairs it", async () => {
   const { stream, batches } = await setUp();
   const { index } = await stream.setSnapshot(at(5));

@@ -142,7 +142,7 @@ export async function readSnapshot(stream: Stream & { readonly log: StreamLog })
     try {
       const [batch] = await stream.readLog({ startIndex: pointer.index, endIndex: pointer.index + 1, maxBytes: 1 });
       const value = valueIn(batch, pointer);
-      if (value !== undefined) return { ...pointer, value };
+      if (value !== undefined && pointer.offset > stream.logStart) return { ...pointer, value };
     } catch (error) {
       if (!(error instanceof TailraceError && error.reason === "below_log_start")) throw error;
     }

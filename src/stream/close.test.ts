@@ -8,6 +8,7 @@ import { openFolder, temporaryFolder } from "../../test/support/data-folder.ts";
 import { MemoryFolder } from "../../test/support/memory-folder.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
 import { until } from "../../test/support/until.ts";
+import { present } from "../base/assert.ts";
 import { BatchKind, isFinal } from "../model/batch.ts";
 import { closeReasons } from "../model/close-reason.ts";
 import { defaultLimits } from "../model/limits.ts";
@@ -96,6 +97,19 @@ test("readers learn of a close only when it is committed", async () => {
   folder.release();
   await closing;
   assert.equal(stream.closed, true);
+});
+
+test("a close that is truncated leaves the stream open, also when later batches are committed", async () => {
+  const stream = await inMemory();
+  const { index = 0 } = await stream.append(payloadOf("a"));
+  const { machine } = stream.log;
+  const [last] = await stream.readLog({ startIndex: index, endIndex: index + 1, maxBytes: 1 });
+  machine.apply({ ...present(last, "the batch exists"), kind: BatchKind.final, index: index + 1 }, nothing);
+  machine.truncate(index + 2);
+  assert.equal(machine.closedAt, index + 1, "a truncation after the close keeps it");
+  machine.truncate(index + 1);
+  const { nextOffset } = await stream.append(payloadOf("b"));
+  assert.deepEqual([nextOffset, stream.closed], [2, false]);
 });
 
 test("a second close without records succeeds, and stores nothing", async () => {

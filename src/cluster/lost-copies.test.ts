@@ -4,7 +4,7 @@ import { streamEntry } from "../../test/support/stream-entry.ts";
 import type { NodeCopies, StreamCopy } from "../peer/copies.ts";
 import { diskOf, nodeOf } from "../raft/types.ts";
 import type { SoleVoter } from "../wire/catalogue.ts";
-import { copyLeft, findLosses, nodeToRepair } from "./lost-copies.ts";
+import { copyLeft, findLosses, nodeToRepair, repairedLosses } from "./lost-copies.ts";
 
 const [a, b, c, d, e, o] = ["a/01/0", "b/02/0", "c/03/0", "d/04/0", "e/05/0", "o/09/0"];
 const three = [a, d, e];
@@ -223,3 +223,16 @@ describe("the operator must name", () =>
       expected: { best: a },
     },
   ]));
+
+test("a repaired only copy waits for the repair of an observer's copy whose end is unknown", () => {
+  const own = copy("a/01/1", [a], { endIndex: 10 });
+  const isPending = (observed: StreamCopy) => {
+    const answers = new Map(
+      [own, observed].map((one) => [nodeOf(one.replica), { disk: diskOf(one.replica), copies: [one] }]),
+    );
+    const streams = [streamEntry(7, "s", [a], ["a"])];
+    return repairedLosses({ streams, answers, node: "a", observers: ["o"] }).map((loss) => loss.isPending);
+  };
+  const unreadable = copy(o, [a], { term: 0, endIndex: 0, endOffset: 0, isCorrupt: true });
+  assert.deepEqual([isPending(unreadable), isPending(copy(o, [a]))], [[true], [false]]);
+});

@@ -189,7 +189,9 @@ function repairedLossOf(
   if (voting.some((copy) => copy === own || copy.isLed)) return undefined;
   // A voter of an earlier term is one that the stream has left.
   const mayLead = voting.some((copy) => isPlaceholder(copy) || copy.term >= (best?.term ?? 0));
-  return { ...waiting, isPending: mayLead || own === undefined || own.isCorrupt === true };
+  // Only its repair shows how many records such a copy has.
+  const mayBeLonger = reported.some((copy) => copy.isCorrupt && copy.term === 0);
+  return { ...waiting, isPending: mayLead || mayBeLonger || own === undefined || own.isCorrupt === true };
 }
 
 function copiesByStream({ answers }: Pick<CopiesSeen, "answers">): Map<number, StreamCopy[]> {

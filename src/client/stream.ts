@@ -266,6 +266,7 @@ export class PageStream<In, Out = In> {
     checkWhole(offset, "offset");
     const request = { name: this.name, logStart: fromPosition(offset), dropSnapshot };
     const { streams } = this.#context.client;
+    // rule trim-names-its-stream
     await byId((streamId) => whenAnswered(() => streams.trimStream({ ...request, streamId }, inTime)));
   }
 

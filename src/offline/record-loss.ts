@@ -32,6 +32,7 @@ export async function recordLoss(
 ): Promise<void> {
   if (ends.size === 0) return;
   const meta = folder.log(metaGroup);
+  // rule repair-asks-observers
   if (meta && isOwnLog(meta, [folder.diskId]) && !hasObservers) return await appendBranches(meta, ends);
   const logs = [...ends.keys()].flatMap((id) => folder.log(id) ?? []);
   await markRepaired(disk, path, [...ends.keys()]);

@@ -59,6 +59,7 @@ function appendOne(log: StreamLog, payload: Uint8Array, options: AppendOptions, 
       : producerShares.admit(log, options.user, options, (overShare) =>
           appendRenewed(log, payload, options, number, overShare ?? overQuota),
         );
+  // rule every-append-meets-its-quotas
   if (!quotas.covers(log.stored.id)) return append();
   // A close without records is always admitted.
   return quotas.admit(log.stored.id, payload.length || undefined, append);

@@ -171,6 +171,7 @@ export class Expiry {
     // rule waiting-renewal-defers-expiry: a full disk rejects renewals, but accepts deletions
     const isUsed = renewals.isWaiting(id);
     if (isUsed || renewedMicros === 0) return retryMicros;
+    // rule outage-is-not-idle: nobody could have used the stream
     const leftMicros = (deadlineOf(lifetime, outages.lostMicrosSince(renewedMicros, nodes)) ?? 0) - nowMicros;
     const graceMicros = Math.min(idleTtlS * 1000, graceMaxMs) * 1000;
     // rule grace-after-stall: other nodes have had no chance to report their readers

@@ -32,6 +32,7 @@ export class LeaderChecks {
     const { meta, isClosedHere } = this.#options;
     const stream = meta.catalogue.stream(id);
     if (stream === undefined || stream.isDeleting || stream.fork?.isDraft) return false;
+    // rule idle-expiry-needs-leader: the stream may be waiting for a recovery
     if (stream.nodes.length > 1) return end === "idle" && !isClosedHere(id);
     return !stream.nodes.some((node) => meta.catalogue.facts.chosen.removed.includes(node));
   }

@@ -172,6 +172,7 @@ export class Outages {
       (node) => !cluster.isUp(node) && !facts.chosen.removed.includes(node),
     );
     if (down.length === 0) return down;
+    // rule lost-majority-is-an-outage: the catalogue may have a leader while a stream has none
     for (const { nodes } of placement.sets.values()) if (lacksMajority(nodes, down)) return down.sort();
     return [];
   }

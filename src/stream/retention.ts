@@ -167,6 +167,7 @@ export class StreamRetention {
     const graceMicros = branchedMicros(stored.branches ?? noBranches) - Math.max(ageMicros - branchGraceMicros, 0);
     const sinceMicros = Math.max(appendTimeMicros, graceMicros);
     // Groups and subscriptions stand still without `_consumers`.
+    // rule outage-adds-no-age: no consumer could have caught up
     return (
       sinceMicros + ageMicros + context.outages.lostMicrosSince(sinceMicros, stored.nodes, context.consumerNodes())
     );

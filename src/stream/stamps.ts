@@ -57,6 +57,7 @@ export class Stamps {
     }
     const count = stamp.startsWith(this.#process) ? Number(stamp.slice(this.#process.length)) : 0;
     const isUnchanged = (subject: string) => (this.#changedAt[this.#slotOf(subject)] ?? 0) <= count;
+    // rule late-stamp-is-rejected
     if (count >= known.beganAt && count <= this.#count && subjects.every(isUnchanged)) return;
     const words = {
       what: "Cannot make the change",

@@ -199,6 +199,7 @@ export class StreamMachine {
 
   truncate(index: number): void {
     this.#undo.truncate(index);
+    // rule truncation-undoes-close: the new leader's records would follow a close
     if (this.closedAt !== undefined && this.closedAt >= index) this.closedAt = undefined;
   }
 

@@ -59,6 +59,7 @@ async function corrupt({ operator, scene }: Stage, machine: Machine, name: strin
   node.corrupt(at, Uint8Array.of((content[at] ?? 0) ^ 1));
   operator.damaged.add(machine);
   scene.ledger.hasDamage = true;
+  scene.salvage.forget();
 }
 
 async function findingsNow({ commands }: Operator): Promise<readonly Finding[]> {
@@ -358,6 +359,9 @@ directed(
     await Promise.all([corrupt(stage, former, "s", 0.5), corrupt(stage, holder, "s", 0)]);
     await operator.commands.repair(former);
     for (const machine of [former, holder]) machine.switchOn();
+    await operator.cure();
+    // The repair of a cluster's only voter asks no removed node. The former voter's records are only in its quarantine.
+    scene.ledger.announce("s", 0);
   },
 );
 

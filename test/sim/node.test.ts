@@ -4,7 +4,7 @@ import { execFileSync } from "node:child_process";
 import { describe, test } from "node:test";
 import { shortened } from "../../src/sim/campaign.ts";
 import { faults } from "../../src/sim/node/faults.ts";
-import { drawPlan } from "../../src/sim/node/plan.ts";
+import { drawPlan, type Plan } from "../../src/sim/node/plan.ts";
 import { nodeSimulation } from "../../src/sim/node/simulation.ts";
 import { root } from "../support/doc-pages.ts";
 import { randomRuns } from "./support/random-runs.ts";
@@ -15,6 +15,39 @@ describe("no record is lost without notice, and the operator gets a clean status
   randomRuns(nodeSimulation, { from: 1, seeds: 12, mustCover: [], longFactor: 20 });
   const mustCover = ["a stream was archived"];
   randomRuns(nodeSimulation, { from: 1, seeds: 3, profile: "archive", mustCover, longFactor: 5 });
+});
+
+/** Each event, with the workloads, faults and incidents without which a plan isn't worth running for it. */
+const needs: Readonly<Record<string, readonly string[]>> = {
+  "an idle stream outlived an outage": ["lifetimes", "longOutage"],
+  "a backlog outlived its retention": ["backlogs", "longOutage"],
+  "a request arrived late": ["names", "lateRequests"],
+  "a name was used again": ["names", "lateRequests"],
+  "appends were joined in an AppendMany": ["joined"],
+  "a quota of bytes rejected an append": ["quotas"],
+  "a close failed in a partition": ["closes", "partition"],
+  "the advice on a folder was followed": ["corruptOnlyVoter"],
+  "a folder was repaired": ["corruptOnlyVoter"],
+  "a backup was restored": ["disaster"],
+  "a stream was recovered": ["wipe"],
+};
+
+test("random plans reach outages, late requests, reused names, quotas, repair, restore and recovery", {
+  timeout,
+}, async () => {
+  const partsOf = ({ workloads, steps }: Plan) => [
+    ...workloads,
+    ...steps.map((step) => (step.kind === "fault" ? step.fault : step.incident)),
+  ];
+  const missing = new Map(Object.entries(needs));
+  for (let seed = 1; seed <= 150 && missing.size > 0; seed++) {
+    const parts = partsOf(drawPlan(seed, nodeSimulation.profiles));
+    if (![...missing.values()].some((needed) => needed.every((part) => parts.includes(part)))) continue;
+    const { failure, tally } = await nodeSimulation.run(seed, {});
+    assert.equal(failure?.message, undefined, `seed ${seed} fails`);
+    for (const event of tally.keys()) missing.delete(event);
+  }
+  assert.deepEqual([...missing.keys()], [], "these events never occurred");
 });
 
 test("a seed gives the same trace alone and after others", { timeout }, async () => {

@@ -41,6 +41,7 @@ export const repeats: Readonly<Record<string, readonly [Way, ...Guard[]]>> = {
   ListStreams: [move],
   Watch: [race],
   DeleteStream: [repeat, "streamId"],
+  // rule repeated-trim-needs-id
   TrimStream: [race, "streamId"],
   SetSnapshot: [race, "streamId", "stamp"],
   GetSnapshot: [move],
@@ -50,6 +51,7 @@ export const repeats: Readonly<Record<string, readonly [Way, ...Guard[]]>> = {
   ResumeRetention: [once],
   SetDefaults: [once],
   ListDefaults: [race],
+  // rule quota-is-sent-once
   SetQuota: [once],
   ListQuotas: [race],
   ListQuotaUsage: [race],
@@ -139,5 +141,6 @@ export function guardsOf({ method, input }: Try): readonly Guard[] {
   const { close, streamId, batch, records }: Fields = input;
   if (!close) return guards;
   // Without records, there is nothing to store twice.
+  // rule repeated-close-needs-guard
   return [streamId ? "streamId" : "stamp", ...(batch?.length || records?.length ? guards : [])];
 }

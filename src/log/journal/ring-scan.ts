@@ -286,6 +286,7 @@ function corruptJournal(
   const copyHint = mayHideNewest
     ? "If this folder is a copy, the copy may be incomplete: copy the whole folder again. "
     : "";
+  // rule corrupt-journal-names-repair: an empty folder loses the streams that only this node has
   return new DataFolderError(
     `The journal is corrupt: ${path}, from byte ${position}: ${why}`,
     `${copyHint}Back up the folder, then run "tailrace repair ${shellWord(folder.slice(0, folder.lastIndexOf("/")))}", also in a cluster. ` +

@@ -6,9 +6,11 @@ import { Code, ConnectError } from "@connectrpc/connect";
 import { present } from "../../base/assert.ts";
 import { RequestError, type StreamOptions, type Tailrace, text, toRequestError } from "../../client/index.ts";
 import type { NodeOptions } from "../../node/options.ts";
+import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import type { SimRandom } from "../random.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Ledger, StreamLedger } from "./ledger.ts";
+import type { Salvage } from "./salvage.ts";
 import type { World } from "./world.ts";
 
 export interface Workload {
@@ -24,6 +26,7 @@ export interface Scene {
   readonly world: World;
   readonly cluster: Cluster;
   readonly ledger: Ledger;
+  readonly salvage: Salvage;
   /** Whether streams may have fewer replicas than the default. */
   readonly hasFewReplicas: boolean;
   /** Aborts when the faults are over. */
@@ -117,6 +120,19 @@ export class App {
       for (; ; await this.world.sleep(this.random.between(500, 2_000))) await this.attempt(work);
     };
     run().catch(this.world.fail);
+  }
+
+  /** Runs `work` when the faults are over, before the ledger is checked. */
+  atEnd(work: () => Promise<void>): void {
+    this.#loop(() => new Promise((resolve) => this.#scene.quiet.addEventListener("abort", resolve)).then(work));
+  }
+
+  /** All facts of a stream, in one try. Undefined if it doesn't exist. */
+  describe(name: string): Promise<Stream | undefined> {
+    return this.client.services.streams.getStream({ name }, { timeoutMs: 5_000 }).then(
+      ({ stream }) => stream,
+      (error) => (toRequestError(error).reason === "STREAM_NOT_FOUND" ? undefined : Promise.reject(error)),
+    );
   }
 
   /** Calls one of the members, without the client's retries. */

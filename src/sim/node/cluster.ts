@@ -12,6 +12,7 @@ import { Http2Client } from "../../http/http2-client.ts";
 import type { NodeOptions } from "../../node/options.ts";
 import type { SimRandom } from "../random.ts";
 import { SimStore } from "../store.ts";
+import { LateRequests } from "./late-requests.ts";
 import { apiPort, dataFolder, Machine, peerPort, type Site } from "./machine.ts";
 import { SimNetwork } from "./network.ts";
 import type { World } from "./world.ts";
@@ -39,6 +40,7 @@ export interface Shape {
 export class Cluster implements Site {
   readonly world: World;
   readonly network: SimNetwork;
+  readonly lateRequests: LateRequests;
   readonly archive: SimStore;
   readonly machines: readonly Machine[];
   /** The machines that belong to the cluster, whether they run or not. */
@@ -47,6 +49,8 @@ export class Cluster implements Site {
   /** Set while nodes may form a new cluster. */
   bootstrapExpect: number | undefined;
   readonly faults = { begun: 0, ended: 0, lastEndMs: 0 };
+  /** How many partitions have begun. */
+  partitions = 0;
   forbidsFaults = false;
   /** The last time at which the clients may not have reached some node. */
   clientsCutUntilMs = Number.NEGATIVE_INFINITY;
@@ -59,6 +63,7 @@ export class Cluster implements Site {
   constructor(world: World, shape: Shape, options: Partial<NodeOptions>) {
     this.world = world;
     this.network = new SimNetwork(world);
+    this.lateRequests = new LateRequests(world);
     this.archive = new SimStore(world, world.randomFor("archive"));
     this.isStandalone = shape.isStandalone;
     this.#shape = shape;
@@ -147,11 +152,21 @@ export class Cluster implements Site {
     return present(machine, `there is a node ${nodeId}`);
   }
 
-  /** A client of an application, with the addresses of all machines in some order. */
-  connect(random: SimRandom): Tailrace {
+  /**
+   * A client of an application, with the addresses of all machines in some order.
+   * @param option With `transport`, the client neither pipelines nor joins appends.
+   */
+  connect(random: SimRandom, option = random.pick(["http", "transport"])): Tailrace {
     const urls = random.shuffled(this.machines).map(({ url }) => url);
-    const transportTo = (url: string) => this.transportTo(url);
-    const http = random.chance(0.5) ? { http: { transportTo, pipeline: sendPipelined } } : { transport: transportTo };
+    const transportTo = (baseUrl: string) => {
+      const http2 = this.#http2To(baseUrl);
+      const post = this.lateRequests.before((url, request) => {
+        if (url.endsWith("/AppendMany")) this.world.count("appends were joined in an AppendMany");
+        return postOver(http2, url, request);
+      });
+      return createFetchTransport({ baseUrl, post });
+    };
+    const http = option === "http" ? { http: { transportTo, pipeline: sendPipelined } } : { transport: transportTo };
     return connect(urls, { ...http, waitForNode: true });
   }
 

@@ -112,6 +112,7 @@ export class Commands {
   async recover(plan: LossPlan): Promise<boolean> {
     const { cluster, ledger, world } = this.#scene;
     const { begun, ended } = cluster.faults;
+    await this.#scene.salvage.note(cluster.members);
     const running = cluster.running.filter(({ server }) => server !== undefined);
     const better = (await Promise.all(running.map((machine) => this.#promisedOn(machine)))).flat();
     const run = async (limit?: { timeoutMs: number }) => {
@@ -152,6 +153,7 @@ export class Commands {
     if (plan.catalogue && !request.alone && cluster.voters > 1 && cluster.running.some(({ server }) => server?.node)) {
       throw new Error(`a repair splits a node from its cluster\n  ${machine.name}`);
     }
+    await this.#scene.salvage.note(cluster.members);
     const print = async (lines: readonly string[]) => {
       for (const one of lines) world.trace?.(`    ${one}`);
       this.nextStep = lines.at(-1) ?? "";

@@ -19,6 +19,15 @@ export function filesOf({ disk }: Machine, what: "journal" | number): SeenFile[]
   return files.map(({ path, node }) => ({ path, node, content: node.contentOnDisk() }));
 }
 
+/** The parts of the files that precede their writes since. In a journal, a start after a crash reads those. */
+export function beforeLaterWrites(files: readonly SeenFile[]): SeenFile[] {
+  return files.flatMap((file) => {
+    const now = file.node.contentOnDisk();
+    const end = file.content.findIndex((byte, at) => byte !== now[at]);
+    return end > 0 ? { ...file, content: file.content.subarray(0, end) } : [];
+  });
+}
+
 /**
  * Damages one of the files, in bytes that were already there when it was seen: corruption of the last writes before a
  * crash looks like the crash itself. Returns what it did.

@@ -5,6 +5,7 @@
 import type { SimRandom } from "../random.ts";
 import { noStoreFaults } from "../store.ts";
 import { appAddress, type Cluster } from "./cluster.ts";
+import { lateMaxMs } from "./late-requests.ts";
 import type { Machine } from "./machine.ts";
 import type { LinkFault } from "./network.ts";
 
@@ -18,6 +19,8 @@ interface Target {
   lasts(what: string, end: () => void): Promise<void>;
 }
 
+const hourMs = 3_600_000;
+
 export const faults = {
   kill: (target) => outage(target, "is killed", (machine) => machine.kill()),
   killInTurn: (target) => outage(target, "is killed at its next write", (machine) => machine.killAtWrite()),
@@ -27,6 +30,28 @@ export const faults = {
     await outage(target, "loses power", (machine) => machine.cutPower());
   },
   stop: (target) => outage(target, "is stopped", (machine) => void machine.stop()),
+
+  /** Hours or days without a majority. They cost no CPU, because the nodes that are left are frozen meanwhile. */
+  async longOutage(target) {
+    const { cluster, random } = target;
+    const { world } = cluster;
+    const voters = random.shuffled(cluster.running).filter(({ role }) => role === "voter");
+    const group = random.chance(0.7) ? cluster.running : voters.slice(0, Math.floor(voters.length / 2) + 1);
+    const lasts = async (what: string) => {
+      const hours = random.between(2, 72);
+      world.tell(`${what} for ${hours} hours`);
+      await world.sleep(random.between(1_000, 5_000));
+      world.isSkipping = true;
+      await world.sleep(1_000);
+      world.skippedMs += hours * hourMs;
+      world.isSkipping = false;
+    };
+    const [what, end] = random.pick<[string, (machine: Machine) => void]>([
+      ["is stopped", (machine) => void machine.stop()],
+      ["loses power", (machine) => machine.cutPower()],
+    ]);
+    await outage({ ...target, group, lasts }, what, end);
+  },
 
   async pause({ victim, lasts }) {
     const process = victim.server?.process;
@@ -52,8 +77,25 @@ export const faults = {
     });
   },
 
-  partition: ({ cluster, group, lasts }) =>
-    lasts(`${namesOf(group)} can't reach the other nodes`, cluster.network.add({ affects: between(group) })),
+  async cutClients({ cluster, victim: { name, address }, lasts }) {
+    const heal = cluster.network.add({ affects: (from, to) => from === appAddress && to === address });
+    cluster.clientsCutUntilMs = Number.POSITIVE_INFINITY;
+    await lasts(`the link from the clients to ${name} is cut`, () => {
+      heal();
+      cluster.clientsCutUntilMs = cluster.world.nowMs + 2_000;
+    });
+  },
+
+  async lateRequests({ cluster: { lateRequests, world }, lasts }) {
+    lateRequests.faults++;
+    await lasts("some requests arrive late", () => lateRequests.faults--);
+    await world.sleep(lateMaxMs);
+  },
+
+  async partition({ cluster, group, lasts }) {
+    cluster.partitions++;
+    await lasts(`${namesOf(group)} can't reach the other nodes`, cluster.network.add({ affects: between(group) }));
+  },
 
   async cutLink({ cluster, victim, random, lasts }) {
     const [other] = random.shuffled(cluster.running.filter((machine) => machine !== victim));

@@ -7,6 +7,8 @@ import type { App } from "./app.ts";
 import type { FinalStream, StreamLedger } from "./ledger.ts";
 import type { Machine } from "./machine.ts";
 
+type View = FinalStream & { readonly isClosed: boolean };
+
 /** Every open stream accepts an append, all nodes agree on its records, and those are what the clients were told. */
 export async function checkStream(app: App, stream: StreamLedger): Promise<void> {
   const { name } = stream;
@@ -15,7 +17,10 @@ export async function checkStream(app: App, stream: StreamLedger): Promise<void>
   await app.eventually("the nodes don't agree on a stream", async () => {
     const { running } = app.cluster;
     const views = await Promise.all(running.map((machine, at) => viewOf(app, machine, name, at === 0)));
-    const texts = views.map(({ start, values }) => `${start}: ${values.map((one) => one.split(".", 1)).join("")}`);
+    const texts = views.map(
+      ({ start, values, isClosed }) =>
+        `${start}: ${values.map((one) => one.split(".", 1)).join("")}${isClosed ? " (closed)" : ""}`,
+    );
     final = views[0] ?? final;
     const other = texts.findIndex((one) => one !== texts[0]);
     if (other < 0) return undefined;
@@ -33,17 +38,17 @@ async function probe(app: App, stream: StreamLedger): Promise<undefined> {
   }
 }
 
-function viewOf({ cluster }: App, { url }: Machine, name: string, linearizable: boolean): Promise<FinalStream> {
+function viewOf({ cluster }: App, { url }: Machine, name: string, linearizable: boolean): Promise<View> {
   return cluster.through(url, async (client) => {
     const stream = client.stream(name, { codec: text });
     const described = await stream.describe();
-    if (described === undefined) return { start: 0, values: [], branches: [] };
+    if (described === undefined) return { start: 0, values: [], branches: [], isClosed: false };
     const { startOffset: start, branches = [] } = described;
     const values: string[] = [];
     for await (const { offset, value } of stream.read({ linearizable })) {
       if (offset !== start + values.length) values.push(`(then offset ${offset})`);
       values.push(value);
     }
-    return { start, values, branches: branches.map(({ offset }) => offset) };
+    return { start, values, branches: branches.map(({ offset }) => offset), isClosed: described.closed };
   });
 }

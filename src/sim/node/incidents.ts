@@ -6,8 +6,8 @@
  */
 import { consumersName, metaName } from "../../model/stream-name.ts";
 import type { SimRandom } from "../random.ts";
-import type { Scene } from "./app.ts";
-import { damage, filesOf, type SeenFile } from "./damage.ts";
+import { App, type Scene } from "./app.ts";
+import { beforeLaterWrites, damage, filesOf, type SeenFile } from "./damage.ts";
 import { namesOf } from "./faults.ts";
 import { copiesOn } from "./folders.ts";
 import type { Machine } from "./machine.ts";
@@ -21,7 +21,20 @@ interface Incident extends Scene {
 
 const firstScrubMs = 7_000;
 
-export const incidents = { wipe, corrupt, grow, shrink, migrate, swap, copy, snapshot, oldDisk, foundAgain, disaster };
+export const incidents = {
+  wipe,
+  corrupt,
+  corruptOnlyVoter,
+  grow,
+  shrink,
+  migrate,
+  swap,
+  copy,
+  snapshot,
+  oldDisk,
+  foundAgain,
+  disaster,
+};
 
 export type IncidentKind = keyof typeof incidents;
 
@@ -79,11 +92,41 @@ async function corrupt(incident: Incident): Promise<void> {
     }
     await startInAnyOrder(incident, victims, []);
   }
-  // The scrub finds the damage in its first pass after a start, or else in its next one.
-  await world.sleep(how === "running" ? 35_000 : firstScrubMs);
+  await awaitScrub(world, victims, how === "running" ? 35_000 : firstScrubMs);
+}
+
+/** The scrub finds damage in its first pass after a start, or else in its next one. */
+async function awaitScrub(world: World, victims: readonly Machine[], minMs = firstScrubMs): Promise<void> {
+  await world.sleep(minMs);
   const isEarly = ({ isOn, rejection, server }: Machine) =>
     isOn && !rejection && (server?.sinceMs ?? world.nowMs) + (server?.node ? 1 : 2) * firstScrubMs > world.nowMs;
   for (const endMs = world.nowMs + 60_000; victims.some(isEarly) && world.nowMs < endMs; ) await world.sleep(1_000);
+}
+
+/** Damages a stream's only voter, in a segment or in the journal. An observer may have an intact copy. */
+async function corruptOnlyVoter(incident: Incident): Promise<void> {
+  const { cluster, ledger, operator, random, world } = incident;
+  if (!incident.hasFewReplicas && cluster.voters > 1) return;
+  const name = `only/${ledger.streams.size}`;
+  const app = new App(incident, name);
+  // Large records go to a segment.
+  const stream = app.feed(name, { count: 8, replicationFactor: 1, paddingMin: 20_000, paddingMax: 20_000 });
+  while (stream.entries.size < 8) await world.sleep(1_000);
+  const [nodeId] = (await app.describe(name).catch((error) => void app.tolerate(error)))?.replicas?.voters ?? [];
+  const machine = nodeId ? cluster.machineOf(nodeId) : cluster.running[0];
+  if (!machine?.isOn) return;
+  const isInJournal = random.chance(cluster.voters > 1 ? 0.7 : 0.3);
+  const files = filesOf(machine, isInJournal ? "journal" : ((await copiesOn(machine)).get(name)?.id ?? 0));
+  app.feed(`${name}/later`, { count: 3, replicationFactor: 1 });
+  await world.sleep(2_000);
+  machine.kill();
+  await machine.switchOff();
+  harm(incident, machine, isInJournal ? beforeLaterWrites(files) : files, `killed (for "${name}")`);
+  // A running node would repair a segment from its observer.
+  const repairsAtOnce = random.chance(isInJournal ? 0.2 : 0.8);
+  if (repairsAtOnce && (await operator.commands.repair(machine))) operator.lost.add(machine.nodeId);
+  machine.switchOn();
+  await awaitScrub(world, [machine]);
 }
 
 /** During the next recovery, the copy that it continues with is damaged too. */
@@ -106,7 +149,7 @@ function corruptChosenCopy(incident: Incident): void {
 }
 
 function harm(
-  { ledger, operator, random, world }: Incident,
+  { ledger, operator, random, salvage, world }: Incident,
   machine: Machine,
   files: readonly SeenFile[],
   state: string,
@@ -115,6 +158,7 @@ function harm(
   if (what === undefined) return;
   world.tell(`${machine.name} is ${state}, and ${what}`);
   ledger.hasDamage = true;
+  salvage.forget();
   const isInJournal = what.includes("journal");
   world.count(`${isInJournal ? "a journal" : "a segment"} was damaged`);
   if (isInJournal) operator.mayReject.add(machine);
@@ -322,6 +366,7 @@ async function replaceDisk(
   await world.sleep(4_000);
   world.tell(`${machine.name} starts on ${what}`);
   machine.insertDisk(image);
+  incident.salvage.forget();
   operator.damaged.add(machine);
   operator.lost.add(machine.nodeId);
   machine.switchOn();

@@ -15,6 +15,8 @@ export interface Entry {
   isRejected: boolean;
   /** An announced loss covers it if it is at this offset or later. */
   mayBeLostFrom: number;
+  /** Set if its loss was announced, although this would have kept it. */
+  keptBy?: string;
 }
 
 export interface FinalStream {
@@ -143,7 +145,9 @@ export class StreamLedger {
       const found = values[offset - start];
       if (isDeleted || found === entry.value) continue;
       const instead = found ?? `nothing; the stream has offsets ${start} to ${start + values.length - 1}`;
-      this.#fail(`an acknowledged record is lost without notice: ${entry.value} at offset ${offset}, now ${instead}`);
+      const where = `${entry.value} at offset ${offset}, now ${instead}`;
+      if (entry.keptBy) this.#fail(`the advice loses a record that could be kept: ${where}. It was in ${entry.keptBy}`);
+      this.#fail(`an acknowledged record is lost without notice: ${where}`);
     }
     if (this.#ledger.catalogueLosses === 0) this.#checkBranches();
   }

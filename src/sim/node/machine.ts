@@ -44,10 +44,13 @@ export class Machine {
   nodeId: string;
   role: "voter" | "observer" = "voter";
   skewMs = 0;
+  /** How often its disk was replaced. */
+  disks = 0;
+  powerCuts = 0;
   /** Whether the operator wants the node to run. */
   isOn = false;
   /** Why the node has exited, if a restart can't help. */
-  rejection: Error | undefined;
+  rejection: DataFolderError | undefined;
   /** The latest error in the node's log that names a command. */
   advice = "";
   /** The node's process, since when it runs, and the node once it serves. */
@@ -145,11 +148,13 @@ export class Machine {
 
   cutPower(): void {
     for (const { end } of this.#processes) end();
+    this.powerCuts++;
     this.disk.powerCut();
   }
 
   /** Replaces the disk of a machine without processes. */
   insertDisk(image = new FolderNode()): void {
+    this.disks++;
     this.disk.restoreCopy(image);
   }
 

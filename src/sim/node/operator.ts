@@ -12,6 +12,7 @@ import { planOf, previewAdvice } from "../../cluster/diagnosis/recovery.ts";
 import { ArchiveService } from "../../wire/gen/tailrace/v1/archive_pb.ts";
 import type { RecoveredStream } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import type { SimRandom } from "../random.ts";
+import { remedyIn } from "./advice.ts";
 import type { App, Scene } from "./app.ts";
 import { Commands } from "./commands.ts";
 import { copiesOn } from "./folders.ts";
@@ -21,8 +22,8 @@ import type { Machine } from "./machine.ts";
 const cureMaxMs = 150_000;
 /** The manual says to check again before any step that may lose data. */
 const patienceMs = 6_000;
-/** These describe the cluster's size, which is the operator's choice. */
-const accepted = /^There are (two|\d+) voters|^The cluster has \d+ of \d+ voters after/;
+/** These describe the cluster's size, which is the operator's choice, or an outage that is over. */
+const accepted = /^There are (two|\d+) voters|^The cluster has \d+ of \d+ voters after|streams were unavailable for/;
 
 export class Operator {
   readonly commands: Commands;
@@ -63,6 +64,7 @@ export class Operator {
       const { begun, ended, lastEndMs } = cluster.faults;
       const quietMs = begun === ended ? world.nowMs - Math.max(lastEndMs, beginMs) : 0;
       if (overview && findings.length === 0 && begun === ended) {
+        this.#scene.salvage.demand();
         this.damaged.clear();
         this.#wasAlone = cluster.members.size === 1;
         this.commands.nextStep = "";
@@ -78,12 +80,10 @@ export class Operator {
     }
   }
 
-  /** Moves the folder of a stopped node away. */
+  /** The folder of a stopped node is lost. */
   wipe(machine: Machine): void {
-    this.#scene.world.tell(`the folder of ${machine.name} is emptied`);
-    machine.insertDisk();
-    this.lost.add(machine.nodeId);
-    this.damaged.add(machine);
+    this.#scene.salvage.forget();
+    this.#empty(machine);
   }
 
   /** "Some streams lost their majority": takes each step that the last command has printed. Returns whether it found a loss to cure. */
@@ -91,7 +91,7 @@ export class Operator {
     const { cluster } = this.#scene;
     const preview = await this.commands.preview([...named]);
     if (preview === undefined) return false;
-    const repaired = preview.streams.find(({ nodeId }) => nodeId !== "");
+    const repaired = preview.streams.find(({ nodeId, corrupt }) => nodeId !== "" && !corrupt);
     if (repaired && this.#wasAlone && cluster.members.size === 1) {
       throw new Error(
         `an only copy has lost its vote\n  "${repaired.stream}" needs a recovery on the cluster's only node`,
@@ -109,6 +109,8 @@ export class Operator {
     if (plan === undefined) return await this.recover(names);
     this.#scene.provoke();
     const [isAnswered] = await Promise.all([this.commands.recover(plan), this.duringRecovery?.(preview.streams)]);
+    // The operator has done without the repair that the preview named first.
+    if (toRepair) this.#scene.salvage.forget();
     if (isAnswered) this.recoveries++;
     return preview.streams.length > 0;
   }
@@ -134,6 +136,8 @@ export class Operator {
         /let nodes with empty folders join that node.*start the node, and run "tailrace cluster status"/,
       );
     }
+    // The manual has further steps for the streams of other folders.
+    this.#scene.salvage.forget();
     const others = members.filter((machine) => machine !== best);
     for (const machine of others) machine.insertDisk();
     this.damaged.clear();
@@ -183,7 +187,7 @@ export class Operator {
       if (!this.damaged.has(machine) && !this.lost.has(machine.nodeId)) {
         throw new Error(`a node rejects its undamaged folder\n  ${machine.name}: ${machine.rejection.message}`);
       }
-      if (await this.#replaceOrRepair(machine, hasLeader)) return true;
+      if (await this.#follow(machine.rejection.todo, machine, hasLeader)) return true;
     }
     const [, toRestart] = advice(/^Node (\w+) is degraded.*If this persists, restart the node/) ?? [];
     if (toRestart && quietMs > 2 * patienceMs) {
@@ -195,7 +199,7 @@ export class Operator {
     if (ofOldCluster && ledger.catalogueLosses > 0 && waitedMs > patienceMs) {
       const machine = cluster.machineOf(ofOldCluster);
       await machine.switchOff();
-      this.wipe(machine);
+      this.#empty(machine);
       machine.switchOn();
       return true;
     }
@@ -242,12 +246,12 @@ export class Operator {
     for (const machine of this.gone) await this.#remove(machine);
     if (waitedMs < patienceMs) return false;
 
-    const [, degraded] = advice(/^Node (\w+) is degraded.*(journal is corrupt|catalogue is stopped)/) ?? [];
-    if (degraded && (await this.#replaceOrRepair(cluster.machineOf(degraded), true))) return true;
+    const [said = "", degraded] = advice(/^Node (\w+) is degraded.*(journal is corrupt|catalogue is stopped).*/) ?? [];
+    if (degraded && (await this.#follow(said, cluster.machineOf(degraded), true))) return true;
     const [, names] = advice(/"tailrace cluster recover((?: [a-z]\b)*)/) ?? [];
     const named = names?.split(" ").filter(Boolean);
     if (named?.every((id) => this.lost.has(id)) && this.damaged.size > 0 && (await this.recover(named))) return true;
-    const [, corrupt] = advice(/^Node (\w+) is degraded.*corruption keeps/) ?? [];
+    const [, corrupt] = advice(/^Node (\w+) is degraded.*corruption keeps.*run "tailrace repair/) ?? [];
     if (corrupt && quietMs > 2 * patienceMs) return await this.#repair(cluster.machineOf(corrupt));
 
     if (advice(/resume-retention/) && !advice(/no leader/)) {
@@ -278,22 +282,37 @@ export class Operator {
     }
   }
 
-  /** An empty folder is the cure if the cluster can do without this one. Otherwise a repair is. */
-  async #replaceOrRepair(machine: Machine, hasLeader: boolean): Promise<boolean> {
-    const isReplaceable = hasLeader && this.#voters.filter((id) => id !== machine.nodeId).length >= 2;
-    const isObserver = hasLeader && !this.#voters.includes(machine.nodeId);
-    const { rejection } = machine;
+  /** Does with a node's folder what `advice` says. If that is a repair, and the command declines, its advice is next. */
+  async #follow(advice: string, machine: Machine, hasLeader: boolean): Promise<boolean> {
+    const { cluster, salvage, world } = this.#scene;
+    const { nodeId, rejection } = machine;
+    const isSpare = !this.#voters.includes(nodeId) || this.#voters.length > 2;
+    const situation = { isStandalone: cluster.isStandalone, isReplaceable: hasLeader && isSpare };
+    let remedy = remedyIn(advice, situation);
+    if (remedy === undefined) return false;
+    await salvage.note([machine]);
     await machine.switchOff();
-    const prefersEmpty = (isReplaceable || isObserver) && this.#random.chance(0.5);
-    const isRepaired = !prefersEmpty && (await this.commands.repair(machine));
-    if (isRepaired) this.lost.add(machine.nodeId);
-    else if (isReplaceable || isObserver) this.wipe(machine);
-    else if (rejection) {
+    if (remedy === "repair") {
+      this.commands.nextStep = "";
+      if (await this.commands.repair(machine)) this.lost.add(nodeId);
+      else remedy = remedyIn(this.commands.nextStep, situation);
+    }
+    if (remedy === "empty folder") {
+      this.#empty(machine);
+    } else if (remedy === undefined && rejection) {
       Object.assign(machine, { isOn: true, rejection });
       return false;
     }
+    world.count("the advice on a folder was followed");
     machine.switchOn();
     return true;
+  }
+
+  #empty(machine: Machine): void {
+    this.#scene.world.tell(`the folder of ${machine.name} is emptied`);
+    machine.insertDisk();
+    this.lost.add(machine.nodeId);
+    this.damaged.add(machine);
   }
 
   async #repair(machine: Machine): Promise<boolean> {

@@ -28,11 +28,26 @@ const incidentKinds = [
   ...["grow", "shrink", "shrink", "swap", "copy", "snapshot", "oldDisk", "foundAgain", "foundAgain"],
 ] as [IncidentKind, ...IncidentKind[]];
 
+type Threat = { readonly fault: FaultKind; readonly minMs?: number } | { readonly incident: IncidentKind };
+
+const outages: readonly Threat[] = [{ fault: "longOutage" }, { fault: "kill", minMs: 30_000 }];
+
+/** Some promises are at stake only in certain steps. Such a workload is drawn more often, and brings those steps. */
+const threats: Readonly<Record<string, readonly Threat[]>> = {
+  backlogs: outages,
+  backups: [{ incident: "disaster" }],
+  closes: [{ fault: "partition", minMs: 6_000 }],
+  joined: [{ fault: "lateRequests", minMs: 3_000 }],
+  lifetimes: outages,
+  names: [{ fault: "lateRequests", minMs: 8_000 }],
+  settings: [{ fault: "lateRequests", minMs: 5_000 }],
+};
+
 /** A new workload changes only the plans that pick it. */
 export function drawPlan(seed: number, known: readonly string[], nodes?: number): Plan {
   const random = SimRandom.of(seed, 0);
-  const size = nodes ?? random.pick([1, 1, 2, 3, 3, 3, 3, 4, 4, 5, 6]);
-  const observers = size > 1 && random.chance(size === 3 ? 0.15 : 0.5) ? 1 : 0;
+  const size = nodes ?? random.pick([1, 1, 2, 2, 3, 3, 3, 3, 4, 4, 5, 6]);
+  const observers = size > 1 && random.chance(size === 3 ? 0.15 : 0.6) ? 1 : 0;
   const isStandalone = size === 1 && random.chance(0.5);
   const shape = {
     voters: size - observers,
@@ -40,17 +55,22 @@ export function drawPlan(seed: number, known: readonly string[], nodes?: number)
     spares: size < 3 ? 2 : Math.min(2, Math.max(6 - size, 0)),
     isStandalone,
   };
-  const rankOf = (name: string) => SimRandom.of(seed, crc32(name)).word();
+  const rankOf = (name: string) => SimRandom.of(seed, crc32(name)).word() / (name in threats ? 1.5 : 1);
   const workloads = known.toSorted((a, b) => rankOf(a) - rankOf(b)).slice(0, random.pick([1, 2, 2, 4]));
   // Each run has only some kinds of fault, so that those meet each other often.
   const [first = "kill", ...others] = random
     .shuffled(Object.keys(faults) as FaultKind[])
     .slice(0, random.between(2, 6));
+  const hasFewReplicas = random.chance(0.5);
+  const hasOnlyVoters = size > 1 && (hasFewReplicas || shape.voters === 1);
   const incidentShare = random.pick([0, 0.4, 0.6, 0.8, 1]);
   const steps = Array.from({ length: random.between(2, 6) }, (_, number): Step => {
     const pauseMs = random.skewed(100, 6_000);
+    const [threat] = random.shuffled(workloads.flatMap((name) => threats[name] ?? []));
+    if (threat && random.chance(0.4))
+      return "fault" in threat ? { kind: "fault", ...threat, pauseMs } : { kind: "incident", ...threat, pauseMs };
     if (!random.chance(incidentShare)) return { kind: "fault", fault: random.pick([first, ...others]), pauseMs };
-    if (workloads.includes("backups") && random.chance(0.4)) return { kind: "incident", incident: "disaster", pauseMs };
+    if (hasOnlyVoters && random.chance(0.35)) return { kind: "incident", incident: "corruptOnlyVoter", pauseMs };
     const isOfSoleVoter = size === 1 && number === 0 && random.chance(0.6);
     return {
       kind: "incident",
@@ -58,7 +78,7 @@ export function drawPlan(seed: number, known: readonly string[], nodes?: number)
       pauseMs,
     };
   });
-  return { shape, hasFewReplicas: random.chance(0.5), workloads, steps, provoked: [first, ...others] };
+  return { shape, hasFewReplicas, workloads, steps, provoked: [first, ...others] };
 }
 
 /** The plan of a profile: one workload, and only faults, which last long enough for an election. */

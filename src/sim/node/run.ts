@@ -11,6 +11,7 @@ import { incidents } from "./incidents.ts";
 import { Ledger } from "./ledger.ts";
 import { Operator } from "./operator.ts";
 import type { Plan } from "./plan.ts";
+import { Salvage } from "./salvage.ts";
 import type { World } from "./world.ts";
 
 /** The part of a script that allows faults to coincide with the operator's steps. */
@@ -70,8 +71,17 @@ export async function openStage(
     world.app.after(random.skewed(1, 500), () => injectFault(cluster, kind, random.fork()).catch(world.fail));
   };
   const quiet = new AbortController();
-  const ledger = new Ledger(() => world.nowMs);
-  const scene: Scene = { world, cluster, ledger, hasFewReplicas, quiet: quiet.signal, loops: [], provoke };
+  const ledger = new Ledger(() => world.wallMs);
+  const scene: Scene = {
+    world,
+    cluster,
+    ledger,
+    salvage: new Salvage(ledger),
+    hasFewReplicas,
+    quiet: quiet.signal,
+    loops: [],
+    provoke,
+  };
   const app = new App(scene, "checker");
   const operator = new Operator(scene, app);
   await operator.cure();

@@ -65,6 +65,9 @@ export const nodeSimulation: Simulation<NodeScript> = {
     ...["a stream was recovered", "a folder was repaired", "a folder continued alone", "a backup was restored"],
     ...["a stream was archived", "a former sole voter started on a snapshot"],
     ...["an excluded disk returned", "a snapshot returned after a recovery"],
+    ...["an idle stream outlived an outage", "a backlog outlived its retention", "the advice on a folder was followed"],
+    ...["a request arrived late", "a name was used again", "a close failed in a partition"],
+    ...["appends were joined in an AppendMany", "a quota of bytes rejected an append"],
   ],
 };
 

@@ -29,6 +29,10 @@ export class World {
   /** Runs the clients, the faults and the operator. It never fails. */
   readonly app: Process;
   current: Process;
+  /** Time that has passed without any event. The nodes' clocks include it, and the timeline doesn't. */
+  skippedMs = 0;
+  /** Set from shortly before a skip until after it. */
+  isSkipping = false;
   failure: Error | undefined;
   /** A checksum of all writes to sockets and disks, with their times. */
   fingerprint = 0;
@@ -47,6 +51,11 @@ export class World {
 
   get nowMs(): number {
     return this.timeline.nowMs;
+  }
+
+  /** The time since the run began, as a right clock shows it. */
+  get wallMs(): number {
+    return this.nowMs + this.skippedMs;
   }
 
   get #time(): string {
@@ -114,8 +123,8 @@ export class Process implements EventLoop {
   }
 
   // These are spread into other objects, and passed as functions.
-  readonly nowMicros = (): number => startMicros + Math.floor(this.#world.nowMs + this.skewMs()) * 1000;
-  readonly monotonicMs = (): number => this.#world.nowMs;
+  readonly nowMicros = (): number => startMicros + Math.floor(this.#world.wallMs + this.skewMs()) * 1000;
+  readonly monotonicMs = (): number => this.#world.wallMs;
   readonly after = (delayMs: number, wake: () => void): Timer => {
     let isCanceled = false;
     const fire = () => {

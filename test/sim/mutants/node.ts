@@ -1,60 +1,146 @@
-import type { Mutants } from "./runner.ts";
+import type { Mutant, Mutants } from "./runner.ts";
 
+const soon = (says: RegExp) => ({ seeds: 150, says });
 const runs = { seeds: 2_000 };
 
-/** Faults that repair and recovery once had. Only random plans look for them, so they need many seeds. */
+/** Random plans find these within their first seeds. */
+export const frequent: readonly Mutant[] = [
+  {
+    broken: "an outage counts as idle time",
+    rule: "outage-is-not-idle",
+    instead: "const leftMicros = (deadlineOf(lifetime) ?? 0) - nowMicros;",
+    runs: soon(/a stream expires early/),
+  },
+  {
+    broken: "the wait for a stream's majority counts as idle time",
+    rule: "idle-expiry-needs-leader",
+    instead: "if (stream.nodes.length > 1) return false;",
+    also: [{ rule: "lost-majority-is-an-outage", instead: "" }],
+    runs: soon(/a stream expires early/),
+  },
+  {
+    broken: "after an outage, retention deletes a lagging consumer's records",
+    rule: "outage-adds-no-age",
+    instead: "return sinceMicros + ageMicros;",
+    runs: soon(/lost without notice\n {2}in "backlog/),
+  },
+  {
+    broken: "retention by age runs on while a stream has no majority",
+    rule: "lost-majority-is-an-outage",
+    instead: "",
+    runs: soon(/retention deletes a record early/),
+  },
+  {
+    broken: "a late trim deletes records of a new stream",
+    rule: "trim-names-its-stream",
+    instead: "await whenAnswered(() => streams.trimStream(request, inTime));",
+    also: [{ rule: "repeated-trim-needs-id", instead: "TrimStream: [race]," }],
+    runs: soon(/a late trim/),
+  },
+  {
+    broken: "a late close ends a new stream",
+    rule: "repeated-close-needs-guard",
+    instead: "return [];",
+    runs: soon(/a late close/),
+  },
+  {
+    broken: "an operator's late change of a quota undoes a later one",
+    rule: "quota-is-sent-once",
+    instead: "SetQuota: [repeat],",
+    runs: soon(/undoes a later quota/),
+  },
+  {
+    broken: "a node accepts a change that a later one has overtaken",
+    rule: "late-stamp-is-rejected",
+    instead: "return;",
+    runs: soon(/a late /),
+  },
+  {
+    broken: "a node with a corrupt journal advises an empty folder",
+    rule: "corrupt-journal-names-repair",
+    instead: `return new DataFolderError("The journal is corrupt", ${JSON.stringify(
+      'In a cluster with enough healthy nodes, start the node with an empty folder. Otherwise run "tailrace repair"',
+    )});`,
+    runs: soon(/could be kept\n.* a repair of/),
+  },
+  {
+    broken: "the repair of an only voter makes its observer drop an intact copy",
+    rule: "repair-asks-observers",
+    instead: "if (meta && isOwnLog(meta, [folder.diskId])) return await appendBranches(meta, ends);",
+    runs: soon(/could be kept\n.* the intact copy/),
+  },
+  {
+    broken: "a forwarded append skips the quota of bytes",
+    rule: "forwarded-append-is-like-any-other",
+    instead: 'const options = { ...command.options, isForwarded: call.routing === "forwarded" };',
+    also: [{ rule: "every-append-meets-its-quotas", before: "if (options.isForwarded) return append();" }],
+    fails: "test/protocols/forwarded-quotas.quick.test.ts > a forwarded Append that",
+    runs: soon(/a quota of bytes is exceeded/),
+  },
+  {
+    broken: "an uncommitted close outlives its truncation",
+    rule: "truncation-undoes-close",
+    instead: "",
+    fails: "src/stream/close.test.ts > a close that is truncated",
+    runs: soon(/an open stream as closed|\(closed\)/),
+  },
+];
+
+/** Faults that repair and recovery once had. They need many seeds. */
+const rare: readonly Mutant[] = [
+  {
+    broken: "a repair drops the vote of an only copy that had moved away and back",
+    rule: "kept-voter-has-same-generation",
+    instead: "if (!isOnlyVoter(kept.note, [voter.diskId])) await resumeLog(log, voter);",
+    runs,
+  },
+  {
+    broken: "after a recovery, only the leader knows where a trimmed stream begins",
+    rule: "sole-voter-repeats-lost-trim",
+    instead: "return false;",
+    runs,
+  },
+  {
+    broken: "the repair of a lost journal splits a node from its cluster",
+    rule: "lost-journal-keeps-peers",
+    instead: "const [members, hadPeers] = [undefined, false];",
+    runs: { ...runs, says: /splits a node/ },
+  },
+  {
+    broken: "two repaired replicas elect a leader that lacks committed records",
+    rule: "shortened-replica-is-new",
+    instead: "",
+    runs,
+  },
+  {
+    broken: "a recovery never finishes if its chosen copy was rebuilt",
+    rule: "rebuilt-choice-is-void",
+    instead:
+      'return reported.find(({ replica, voters }) => diskOf(replica) === diskOf(soleVoter?.replica ?? "") && !voters.every((voter) => voter === replica));',
+    runs,
+  },
+  {
+    broken: "a starting node hides its unloaded logs from a recovery",
+    rule: "report-unloaded-logs",
+    before: "if (!state && !driver.group(id)?.isDormant) continue;",
+    runs,
+  },
+  {
+    broken: "a retention that a loss has brought back deletes the records that are left",
+    rule: "branch-pauses-retention",
+    instead: "return { ...stream, branches };",
+    runs: { ...runs, says: /lost without notice/ },
+  },
+  {
+    broken: "a former sole voter that starts on an old disk serves its streams",
+    rule: "sole-voter-asks-peers",
+    instead: "return undefined;",
+    runs,
+  },
+];
+
 export const node: Mutants = {
   simulator: "node",
   calm: "src/raft/scripts.slow.test.ts > only-voter",
-  mutants: [
-    {
-      broken: "a repair drops the vote of an only copy that had moved away and back",
-      rule: "kept-voter-has-same-generation",
-      instead: "if (!isOnlyVoter(kept.note, [voter.diskId])) await resumeLog(log, voter);",
-      runs,
-    },
-    {
-      broken: "after a recovery, only the leader knows where a trimmed stream begins",
-      rule: "sole-voter-repeats-lost-trim",
-      instead: "return false;",
-      runs,
-    },
-    {
-      broken: "the repair of a lost journal splits a node from its cluster",
-      rule: "lost-journal-keeps-peers",
-      instead: "const [members, hadPeers] = [undefined, false];",
-      runs: { ...runs, says: /splits a node/ },
-    },
-    {
-      broken: "two repaired replicas elect a leader that lacks committed records",
-      rule: "shortened-replica-is-new",
-      instead: "",
-      runs,
-    },
-    {
-      broken: "a recovery never finishes if its chosen copy was rebuilt",
-      rule: "rebuilt-choice-is-void",
-      instead:
-        'return reported.find(({ replica, voters }) => diskOf(replica) === diskOf(soleVoter?.replica ?? "") && !voters.every((voter) => voter === replica));',
-      runs,
-    },
-    {
-      broken: "a starting node hides its unloaded logs from a recovery",
-      rule: "report-unloaded-logs",
-      before: "if (!state && !driver.group(id)?.isDormant) continue;",
-      runs,
-    },
-    {
-      broken: "a retention that a loss has brought back deletes the records that are left",
-      rule: "branch-pauses-retention",
-      instead: "return { ...stream, branches };",
-      runs: { ...runs, says: /lost without notice/ },
-    },
-    {
-      broken: "a former sole voter that starts on an old disk serves its streams",
-      rule: "sole-voter-asks-peers",
-      instead: "return undefined;",
-      runs,
-    },
-  ],
+  mutants: [...frequent, ...rare],
 };

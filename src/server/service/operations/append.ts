@@ -28,6 +28,7 @@ export async function append(api: ApiContext, given: AppendCommand, call: Call):
   const command = withOwnProducer(api, given.stream, withoutLateClose(given, call), call);
   const { payload, streamId, mediaType } = command;
   const { span } = call;
+  // rule forwarded-append-is-like-any-other
   const options = span ? { ...command.options, trace: span } : command.options;
   span?.set({ "tailrace.bytes": payload.length });
   authorizeOptions(api, command.stream, options, call);

@@ -21,7 +21,7 @@ export default {
     const notify = (message: string) => world.trace?.(`    backup: ${message}`);
     const backUp = async (bucket: SimStore, selection?: Selection) => {
       const store = bucket.clientOf(world.app);
-      const [beginMs, earlier] = [world.nowMs, await backupNames(store)];
+      const [beginMs, earlier] = [world.wallMs, await backupNames(store)];
       const source = new LogSource(client.services, notify);
       const context = { source, store, notify, tally: noTally, replaced: new Set<string>() };
       const newHold = (_: unknown, name: string) => new Hold(store, name, new AbortController().signal);

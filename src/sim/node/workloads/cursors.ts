@@ -10,7 +10,8 @@ export default {
     app.supervise(async () => {
       const signal = AbortSignal.timeout(app.random.between(2_000, 30_000));
       try {
-        for await (const { offset, value } of stream.read({ cursor: "billing", follow: true, signal })) {
+        const records = stream.read({ cursor: "billing", follow: true, signal, onCommitError() {} });
+        for await (const { offset, value } of records) {
           processed.add(orders.saw(offset, value));
         }
       } catch (error) {

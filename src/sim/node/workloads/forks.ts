@@ -7,7 +7,7 @@ export default {
     const source = app.feed("source");
     let count = 0;
     app.repeat(15_000, async () => {
-      const [name, beginMs, losses] = [`forks/${count++}`, world.nowMs, ledger.losses];
+      const [name, beginMs, losses] = [`forks/${count++}`, world.wallMs, ledger.losses];
       await client.stream("source").fork(name);
       if (ledger.losses > losses) return;
       const fork = ledger.track(name);

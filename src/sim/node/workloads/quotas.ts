@@ -1,14 +1,17 @@
-/** A user who creates more streams than a quota allows. In the end, all nodes report the true usage. */
+/** Users who want more streams and more bytes than their quotas allow. In the end, all nodes report the true usage. */
 import { text } from "../../../client/index.ts";
-import type { Workload } from "../app.ts";
+import { shareMinBytes } from "../../../stream/quotas/size-poll.ts";
+import type { App, Workload } from "../app.ts";
 
 const prefix = "users/al/";
 const streamsMax = 3;
+const [uploadsMaxBytes, uploadBytes] = [200_000, 60_000];
 
 export default {
   async prepare({ client }) {
     const quota = { prefix: "users/{sub}/*", maxStreams: BigInt(streamsMax), maxBytes: 20_000n };
     await client.services.streams.setQuota({ quota });
+    await client.services.streams.setQuota({ quota: { prefix: "uploads/*", maxBytes: BigInt(uploadsMaxBytes) } });
   },
   start(app) {
     const { client, cluster, ledger, random } = app;
@@ -23,6 +26,7 @@ export default {
         anyStream().append(".".repeat(random.skewed(1, 8_000)), { signal: AbortSignal.timeout(8_000) }),
       );
     }
+    upload(app);
     app.repeat(6_000, () => list().then(() => anyStream().delete()));
     return () =>
       app.eventually("a node reports a wrong usage", async () => {
@@ -39,3 +43,25 @@ export default {
       });
   },
 } satisfies Workload;
+
+/** Fills one stream through any node, so that most appends are forwarded. */
+function upload(app: App): void {
+  const { cluster, ledger, world } = app;
+  const request = { stream: "uploads/video", records: [{ value: new Uint8Array(uploadBytes) }] };
+  const allowedBytes = uploadsMaxBytes + cluster.machines.length * (shareMinBytes + uploadBytes);
+  let [storedBytes, rejections] = [0, 0];
+  app.repeat(1_000, async () => {
+    if (rejections > 10 || ledger.losses > 0) return;
+    try {
+      await app.atAnyNode(({ services }) => services.log.append(request, { timeoutMs: 3_000 }));
+      storedBytes += uploadBytes;
+    } catch (error) {
+      if (app.tolerate(error).detail?.limit?.name !== "quota_max_bytes") return;
+      world.count("a quota of bytes rejected an append");
+      // Each further try costs CPU, and shows less.
+      rejections += 1 / cluster.machines.length;
+    }
+    if (storedBytes > allowedBytes && ledger.losses === 0)
+      throw new Error(`a quota of bytes is exceeded\n  ${storedBytes} instead of ${uploadsMaxBytes}`);
+  });
+}

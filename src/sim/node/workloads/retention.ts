@@ -10,7 +10,7 @@ export default {
     const lift = async () => {
       if ((await client.stream("kept").describe()) === undefined) return;
       await client.services.streams.updateStream({ name: "kept", settings: { retentionAgeS: 0n } });
-      liftedAtMs = Math.min(liftedAtMs, world.nowMs);
+      liftedAtMs = Math.min(liftedAtMs, world.wallMs);
     };
     // Large records go to a segment, where damage spares the catalogue.
     const padding = app.random.chance(0.7) ? { paddingMin: 20_000, paddingMax: 20_000 } : {};

@@ -6,6 +6,7 @@ import { administratorHeader } from "../globals.ts";
 const rules = [
   { subject: "anonymous", allow: ["read", "append", "create", "configure", "delete"], streams: ["*"] },
   { subject: "anonymous", allow: ["administer", "observe"] },
+  { subject: "anonymous", allow: ["read"], streams: ["_meta"] },
 ];
 const policy = JSON.stringify({ rules });
 

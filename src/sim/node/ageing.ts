@@ -60,11 +60,13 @@ export class AgeingRecord {
     throw new Error(`${isIdle ? "a stream expires" : "retention deletes a record"} early\n  "${this.#name}", ${when}`);
   }
 
-  /** Appends, and checks until the record is gone or the faults are over. */
+  /** Appends, and checks until the record is gone, or nothing can delete it early any more. */
   async watch(): Promise<void> {
     const app = this.#app;
     await this.append();
-    for (let exists = true; exists && !app.isQuiet; await app.world.sleep(3_000))
+    // A deletion that an outage has brought forward comes only after it.
+    const isAtRisk = () => !app.isQuiet || (this.#outagesMs > 0 && this.#ageMs < this.#ageMaxMs);
+    for (let exists = true; exists && isAtRisk(); await app.world.sleep(3_000))
       exists = await this.exists().catch((error) => Boolean(app.tolerate(error)));
   }
 

@@ -411,10 +411,11 @@ export class LocalStreams implements Streams<LocalStream> {
     return this.#startUnlessLate(name, settings, requester, wishes);
   }
 
-  /** A request from before a deletion must not bring the stream back. */
+  /** A request from before a deletion must not bring the stream back, and a late fork must not copy another source. */
   #startUnlessLate(...creation: Parameters<Creations["start"]>) {
-    const [name, , requester] = creation;
-    this.stamps.check(requester?.stamp, this.get(metaName), name);
+    const [name, , requester, wishes] = creation;
+    const source = wishes?.draft?.fork.ancestors.slice(0, 1) ?? [];
+    this.stamps.check(requester?.stamp, this.get(metaName), name, ...source);
     return this.#creations.start(...creation);
   }
 
@@ -597,6 +598,7 @@ export class LocalStreams implements Streams<LocalStream> {
     switch (kind) {
       case "created": {
         const stream = this.#add(stored);
+        this.stamps.changed(name);
         const isRecorded = this.catalogue.facts.uptime !== undefined;
         if (!isRecorded && !stream.log.isSystem && stream.log.createdSettings.retentionAgeS > 0) this.outages.need();
         if (!stream.log.isDraft) this.#names.add(stream);

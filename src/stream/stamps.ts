@@ -39,7 +39,7 @@ export class Stamps {
     this.#process = `${createHash("sha256").update(times).digest("hex").slice(0, 12)}.`;
   }
 
-  /** @param subject A stream's name stands for its deletion. Other subjects contain a space. */
+  /** @param subject A stream's name stands for its creation and its deletion. Other subjects contain a space. */
   changed(subject: string): void {
     this.#changedAt[this.#slotOf(subject)] = ++this.#count;
   }

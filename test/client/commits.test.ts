@@ -195,6 +195,19 @@ test("a reader outlasts a failure that may pass, reports it, and saves afterward
   await Promise.all([...failures.map(check), giveUp]);
 });
 
+test("a commit that gets no response is reported after seconds", slow, async (t) => {
+  let thaw = () => {};
+  const thawed = new Promise<void>((resolve) => (thaw = resolve));
+  const { client, saved } = await scene(t, ["s"], () => thawed);
+  const reported: string[] = [];
+  const onCommitError = ({ message }: RequestError) => reported.push(message) && thaw();
+  await drain(client.stream("s").read({ cursor, onCommitError }));
+  assert.deepEqual(
+    [reported, await saved()],
+    [[`Cannot save cursor "${cursor}" of "s": nothing arrived for 5 s`], ["s 1"]],
+  );
+});
+
 test("a commit is tried once more with a renewed credential", slow, async (t) => {
   const expired = [nodeError(Code.Unauthenticated, { reason: Reason.UNAUTHENTICATED })];
   const { client, saved } = await scene(t, ["s"], () => expired.length > 0 && Promise.reject(expired.pop()));

@@ -36,7 +36,7 @@ test("a caller who may not view a stream is as safe", async () => {
   }).finally(() => guarded.close());
 });
 
-test("once a process has a stamp, its creations, closes and commits take one request each", () =>
+test("once a process has a stamp, its creations, closes and later commits take one request each", () =>
   inScene(node.url, node.url, async ({ name, proxy, late, far }) => {
     await late.create();
     await late.cursor("c").commit(0);
@@ -46,7 +46,7 @@ test("once a process has a stamp, its creations, closes and commits take one req
     const stream = other.stream(`${name}/a`);
     await stream.create();
     await stream.append(new Uint8Array(1));
-    await stream.cursor("c").commit(1);
+    await late.cursor("c").commit(0);
     await stream.close();
     await other.stream(`${name}/b`).append(new Uint8Array(1), { close: true });
     assert.deepEqual(proxy.methods.slice(since), ["CreateStream", "Append", "CommitCursor", "Append", "Append"]);

@@ -121,7 +121,9 @@ export async function setStream(name: string, options: SetOptions): Promise<void
   const { server, expectVersion } = options;
   const settings = settingsMessage(given);
   const expected = expectVersion === undefined ? {} : { expectedSettingsVersion: BigInt(expectVersion) };
-  const response = await withCluster(server, ({ streams }) => streams.updateStream({ name, settings, ...expected }));
+  const response = await withCluster(server, ({ streams }) =>
+    byId((streamId) => streams.updateStream({ name, streamId, settings, ...expected })),
+  );
   const stream = present(response.stream, "the response has no stream");
   if (ignoresLocalRetention(settings, stream)) {
     const why = "the node is too old. It has changed the other settings";

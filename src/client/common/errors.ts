@@ -276,6 +276,8 @@ interface Marks {
   hasFallback?: boolean;
   /** The call may have taken effect, and must not be repeated. */
   isFinal?: boolean;
+  /** An earlier try of the call, at another node, has got no response. */
+  followsLostTry?: boolean;
   /** The stream that the call has named, perhaps only after it had asked for the id. */
   streamId?: bigint | undefined;
   firstContact?: FirstContact;

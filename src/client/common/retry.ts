@@ -2,7 +2,15 @@
  * Retries, backoff and timeouts.
  * @module
  */
-import { isTokenFailure, marksOf, mayBeStarting, type RequestError, SilenceError, toRequestError } from "./errors.ts";
+import {
+  isTokenFailure,
+  marksOf,
+  mayBeStarting,
+  type RequestError,
+  SilenceError,
+  toRequestError,
+  withUnknownOutcome,
+} from "./errors.ts";
 
 const firstDelayMs = 100;
 const lastDelayMs = 5_000;
@@ -82,14 +90,17 @@ export async function whenAnswered<T>(
   awaitsStart = false,
 ): Promise<T> {
   const delayAfter = retryDelays(patientTriesMax, awaitsStart);
-  for (;;) {
+  for (let mayBeDone = false; ; ) {
     try {
       return await whenAdmitted(request, signal, awaitsStart ? Number.POSITIVE_INFINITY : lastTryMs);
     } catch (error) {
       const failure = toRequestError(error, signal);
       const delayMs = delayAfter(failure);
       const canWait = awaitsStart ? mayBeStarting(failure) : failure.isPassing;
-      if (!canWait || delayMs === undefined || isTokenFailure(failure) || marksOf(failure).isFinal) throw failure;
+      const { isFinal, followsLostTry } = marksOf(failure);
+      mayBeDone ||= followsLostTry || !failure.nothingWritten;
+      if (!canWait || delayMs === undefined || isTokenFailure(failure) || isFinal)
+        throw mayBeDone && failure.kind === "refused" ? withUnknownOutcome(failure) : failure;
       await pause(delayMs, signal);
     }
   }

@@ -15,6 +15,7 @@ import {
   isDiskFull,
   isTokenFailure,
   type RequestError,
+  SilenceError,
   toRequestError,
 } from "../common/errors.ts";
 import { isRejection } from "../common/rejection.ts";
@@ -163,13 +164,21 @@ export class Committer {
   async #send(progress: Progress, signal: AbortSignal): Promise<void> {
     const { client, cursor, skipsDeleted } = this.#context;
     const { stream, streamId, offset, previousDigest } = progress;
+    const what = `Cannot save cursor "${cursor}" of "${stream}"`;
+    // A frozen node fails a call only much later.
+    const silence = setTimeout(
+      () => this.#reportInTurn(inContext(what, new SilenceError(reportAfterMs))),
+      reportAfterMs,
+    );
     try {
       const request = { stream, streamId, cursor, offset: fromPosition(offset), previousDigest };
-      await client.consumers.commitCursor(request, { signal, timeoutMs: responseMaxMs });
+      await client.consumers
+        .commitCursor(request, { signal, timeoutMs: responseMaxMs })
+        .finally(() => clearTimeout(silence));
       this.#outage = progress.failingSinceMs = undefined;
       if (progress.offset !== offset) return this.#enqueue(progress, commitEveryMs);
     } catch (error) {
-      const failure = inContext(`Cannot save cursor "${cursor}" of "${stream}"`, toRequestError(error, signal));
+      const failure = inContext(what, toRequestError(error, signal));
       if (!skipsDeleted || !isDeletion(failure)) {
         // As for a tail, the next try may have a renewed credential.
         const mayBeRenewed = failure.code === Code.Unauthenticated && progress.failingSinceMs === undefined;
@@ -197,10 +206,7 @@ export class Committer {
     const nowMs = Date.now();
     const isFirst = progress.failingSinceMs === undefined;
     progress.failingSinceMs ??= nowMs;
-    if (nowMs >= Math.max(progress.failingSinceMs + reportAfterMs, this.#reportAtMs) && !this.#failure) {
-      this.#reportAtMs = nowMs + reportEveryMs;
-      this.#report(failure);
-    }
+    if (nowMs >= progress.failingSinceMs + reportAfterMs) this.#reportInTurn(failure);
     // The sender itself waits, which limits the rate of tries however many streams there are.
     await pause(Math.max(failure.retryAfterMs, backoffMs(isFirst ? 0 : 3)), signal);
     this.#enqueue(progress, isFirst ? 0 : commitEveryMs);
@@ -214,6 +220,12 @@ export class Committer {
     const ended = this.#ended.signal;
     const handover = pause(handoverMaxMs, ended).then(() => ended.aborted || this.#report(toRequestError(error)));
     void this.#context.committing.add(handover);
+  }
+
+  #reportInTurn(failure: RequestError): void {
+    if (Date.now() < this.#reportAtMs || this.#failure) return;
+    this.#reportAtMs = Date.now() + reportEveryMs;
+    this.#report(failure);
   }
 
   #report(failure: RequestError): void {

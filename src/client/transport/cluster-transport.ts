@@ -383,6 +383,7 @@ export class ClusterTransport implements Transport {
         // A read that timed out is retried on one other node only.
         const isInTime = failure.code !== Code.DeadlineExceeded || tried.size === 1;
         const isLost = failure.kind === "lost" && !call && may(Way.repeat, { method, input, header });
+        if (lost) marksOf(failure).followsLostTry = true;
         if (isLost) lost = error;
         const isRepeatable =
           failure.kind === "unreachable" || (isRead || isLost ? isInTime : call && failure.nothingWritten);

@@ -24,6 +24,7 @@ export function guarded(transport: Transport, cluster: string): Transport {
       const call = { method: method.name, input, header: given };
       const key = guardsOf(call).includes("stamp") && `${cluster} ${method.parent.name}`;
       let stamp = key && (stamps.get(key) ?? noStamp);
+      let followsLostTry: boolean | undefined;
       for (let tries = 1; ; tries++) {
         if (stamp) {
           call.header = new Headers(given);
@@ -34,6 +35,7 @@ export function guarded(transport: Transport, cluster: string): Transport {
         } catch (error) {
           const failure = toRequestError(error, signal);
           const { detail, reason } = failure;
+          followsLostTry ||= marksOf(failure).followsLostTry;
           const { streamId } = call.input as { streamId?: bigint };
           if (key && reason === "STALE_STAMP" && tries < stampTriesMax) {
             stamp = detail?.stamp ?? noStamp;
@@ -42,7 +44,7 @@ export function guarded(transport: Transport, cluster: string): Transport {
             call.input = { ...input, streamId: detail.streamId };
           } else {
             const isFinal = failure.kind !== "unreachable" && !may(Way.repeat, call);
-            Object.assign(marksOf(failure), { isFinal, streamId });
+            Object.assign(marksOf(failure), { isFinal, streamId, followsLostTry });
             throw error;
           }
         }

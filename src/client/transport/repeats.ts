@@ -42,7 +42,7 @@ export const repeats: Readonly<Record<string, readonly [Way, ...Guard[]]>> = {
   Watch: [race],
   DeleteStream: [repeat, "streamId"],
   // rule repeated-trim-needs-id
-  TrimStream: [race, "streamId"],
+  TrimStream: [race, "streamId", "stamp"],
   SetSnapshot: [race, "streamId", "stamp"],
   GetSnapshot: [move],
   CloseStream: [move, "streamId"],

@@ -161,13 +161,19 @@ function runGated(api: ApiContext, operation: Declared, name: string, request: u
 function runRouted(api: ApiContext, operation: Declared, name: string, request: unknown, call: Call): unknown {
   if (operation.at === undefined) return operation.run(api, request, call);
   assert(operation.at === "leader", "only an operation on a subscription runs at the sender");
-  const { verb, repeats, confirms, replaces } = operation;
+  const { verb, repeats, confirms, replaces, attempts } = operation;
   const message = request as Message & { readonly streamId?: bigint };
   const streamId = optionalPosition(message.streamId, "stream_id");
   operation.check(request);
   const here = async (stream: Stream) => {
     if (replaces !== undefined) openStreams(api).stamps.replace(call.stamp, stream, `${name} ${replaces}`);
-    return await operation.run(stream, request);
+    if (attempts === undefined) return await operation.run(stream, request);
+    const [{ stamps }, subject] = [openStreams(api), `${name} ${attempts}`];
+    stamps.check(call.stamp, stream, subject);
+    return await operation.run(stream, request).catch((error: unknown) => {
+      stamps.changed(subject);
+      throw error;
+    });
   };
   const there = forwarded(present(operation.method, "only an RPC can be forwarded"), message);
   return withStream(api, { name, streamId }, call, async (stream) => {

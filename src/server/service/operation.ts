@@ -47,6 +47,8 @@ export interface RunsAtLeader<I, O> {
   check(request: I): void;
   /** Names the state that the request replaces, if a stamp guards it: see `Stamps`. */
   readonly replaces?: string;
+  /** The same for a request that is harmless to repeat, but whose late try may succeed after its repeat was rejected. */
+  readonly attempts?: string;
   run(stream: Stream, request: I): Promise<O>;
   /** The response for a caller who may change the stream, but not view it. */
   withoutView?(response: O, request: I): O;

@@ -85,6 +85,35 @@ export const lateRequests: Record<string, (scene: Scene) => Promise<void>> = {
   "a late fence spares the next stream": sparesSuccessor("Fence", ({ late }) => late.fence("mine")),
   "a late commit spares the next stream": sparesSuccessor("CommitCursor", ({ late }) => late.cursor("c").commit(8)),
 
+  async "a trim that was rejected doesn't act when the stream has grown"({ proxy, late, stream }) {
+    await stream.appendAll(ten);
+    await late.trim(0);
+    const trim = proxy.holding("TrimStream", () => late.trim(20));
+    await assert.rejects(trim, { reason: "PAST_END", nothingWritten: false });
+    await stream.appendAll([...ten, ...ten]);
+    await proxy.release();
+    assert.equal((await stream.describe())?.startOffset, 0);
+  },
+
+  async "a commit or a fork that found no stream spares a later one"({ proxy, late, stream, far, near, name }) {
+    // These leave the client with valid stamps.
+    await far.stream(`other/${name}`).create();
+    await far.stream(`other/${name}`).cursor("c").commit(0);
+    const notFound = { reason: "STREAM_NOT_FOUND" };
+    await assert.rejects(
+      proxy.holding("CommitCursor", () => late.cursor("c").commit(8)),
+      notFound,
+    );
+    await assert.rejects(
+      proxy.holding("ForkStream", () => late.fork(`fork/${name}`)),
+      notFound,
+    );
+    await stream.appendAll(ten);
+    await proxy.release();
+    assert.equal(await stream.cursor("c").get(), undefined);
+    assert.equal(await near.stream(`fork/${name}`).describe(), undefined);
+  },
+
   "a late creation doesn't bring a stream back": createsNothing("CreateStream", ({ late }) => late.create()),
   "a late close doesn't bring a stream back": createsNothing("Append", ({ late }) => late.close()),
   "a late fork doesn't bring a stream back": createsNothing(

@@ -245,6 +245,7 @@ export const streamService = operationsOf(StreamService, {
     at: "leader",
     verb: "trim stream",
     repeats: true,
+    attempts: "trim",
     check: ({ logStart }) => toPosition(logStart, "log_start"),
     async run(stream, request) {
       const logStart = await stream.trim(Number(request.logStart), { dropSnapshot: request.dropSnapshot });

@@ -71,7 +71,12 @@ async function nodeWith(values: readonly string[], change: (here: Here) => void 
     state: () => ({
       kind: "serving",
       cluster: { features: { use: async () => {} } },
-      streams: { find, get: (streamName: string) => streams.get(streamName), cursors: async () => log },
+      streams: {
+        find,
+        get: (streamName: string) => streams.get(streamName),
+        cursors: async () => log,
+        stamps: streams.stamps,
+      },
     }),
     drain: new Drain(),
     permissions: new Permissions(),

@@ -512,7 +512,7 @@ export function pageRequester({ clock, limits }: ApiContext, call: Call): Reques
 
 /**
  * Describes one stream of a page. Undefined if the stream was deleted meanwhile, or if access to it is denied. If no
- * node responds, returns what this node knows.
+ * node responds, or its copy is corrupt, returns what this node knows.
  */
 async function describeInList(stream: ServedStream, call: Call, preview?: Preview): Promise<StreamMessage | undefined> {
   try {
@@ -520,7 +520,7 @@ async function describeInList(stream: ServedStream, call: Call, preview?: Previe
   } catch (error) {
     if (error instanceof TailraceError && (error.code === "not_found" || error.reason === "denied")) return undefined;
     const { name, id, settings, createdMicros } = stream;
-    if (!(error instanceof TailraceError && error.reason === "not_ready")) throw error;
+    if (!(error instanceof TailraceError && (error.reason === "not_ready" || error.reason === "damaged"))) throw error;
     const known = { settings: settingsMessage(settings), settingsVersion: fromPosition(settings.version) };
     const created = createdMicros === undefined ? undefined : fromMicros(createdMicros);
     return create(StreamSchema, { name, id: fromPosition(id), created, ...known, state: StreamState.UNAVAILABLE });

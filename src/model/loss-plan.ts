@@ -32,6 +32,13 @@ export function compareObserversHint(observers: string): string {
   return `Observers copy every stream, so the folder of ${observers} may have more records: compare with "tailrace inspect DIR"`;
 }
 
+export const otherFoldersHint =
+  'Streams that start empty may be intact in other folders, even in repaired ones: see "Get streams from another folder" in docs/reference/data-folders.md';
+
+/** No command reads `aside/`, but it may be the last place that has the records. */
+export const earlierRepairHint =
+  "If another node's folder was repaired before, keep its aside/: it may have records that this repair loses";
+
 const namedMax = 3;
 
 /** The losses that the planned ones don't include. */

@@ -8,6 +8,7 @@ import type { DataFolder } from "../log/state/types.ts";
 import { resumeHint } from "../model/branch.ts";
 import { freeSpaceReserve } from "../model/disk-advice.ts";
 import type { Limits } from "../model/limits.ts";
+import { earlierRepairHint } from "../model/loss-plan.ts";
 import type { Notice } from "../model/notice.ts";
 import { repairStep } from "../model/repair-advice.ts";
 import type { ServerHealth } from "../routing/cluster-view.ts";
@@ -37,9 +38,10 @@ export function servingHealth(folder: DataFolder, degradedFor: string | undefine
   if (degradedFor !== undefined) return { kind: "degraded", why: degradedFor };
   const corruptCount = folder.corruptLogs;
   if (corruptCount === 0) return { kind: "serving" };
+  const elsewhere = whyNotStandalone(folder) === undefined ? "" : `. ${earlierRepairHint}`;
   return {
     kind: "degraded",
-    why: `corruption keeps ${corruptCount} of its streams from accepting appends. If this persists while all nodes run, ${repairStep({ folder: folder.path })}`,
+    why: `corruption keeps ${corruptCount} of its streams from accepting appends. If this persists while all nodes run, ${repairStep({ folder: folder.path })}${elsewhere}`,
   };
 }
 

@@ -94,7 +94,7 @@ export function logCorruption(
   const stream = describeStream(streams, id);
   logger.error(
     { streamId: id, damage },
-    `${stream} is corrupt and accepts no appends: ${damage}. Unless another node has an intact copy, ${repairStep({ folder })}`,
+    `${stream} is corrupt and accepts no appends: ${damage}. If this persists while all nodes run, ${repairStep({ folder })}`,
   );
 }
 

@@ -4,7 +4,7 @@
  */
 import { counted } from "../base/units.ts";
 import { resumeHint } from "../model/branch.ts";
-import { compareObserversHint } from "../model/loss-plan.ts";
+import { compareObserversHint, otherFoldersHint } from "../model/loss-plan.ts";
 import { consumersName } from "../model/stream-name.ts";
 import { archiveFeature, snapshotsFeature } from "../wire/features.ts";
 import { describeLoss } from "./check/finding.ts";
@@ -38,7 +38,7 @@ export function planLines(plan: RepairPlan): string[] {
   if (assumesNoPeers(plan)) lines.push("cluster: no other voter was found, so this node goes on as the only one");
   if (plan.hasPeers && checked.journal?.isCorrupt)
     lines.push(
-      "cluster: the node rejoins its other voters, and copies what they have. If it has none, use --alone instead",
+      "cluster: the node rejoins its other voters, and copies what they have, if a majority of all voters still has its votes. If it has no other voter, use --alone instead",
     );
   if (correctsId) lines.push("id: the wrong byte is corrected. Nothing is lost");
   if (checked.journal?.isCorrupt) {
@@ -51,6 +51,8 @@ export function planLines(plan: RepairPlan): string[] {
   if (checked.journal?.isCorrupt && plan.hasPeers)
     lines.push(
       'votes: lost. A stream with two replicas has no majority afterwards, and needs "tailrace cluster recover"',
+      "warning: if half of the voters or more have lost their journal or disk, the cluster gets no leader. Then keep all folders, " +
+        `and continue with --alone on the most complete one. ${otherFoldersHint}`,
     );
   if (takesOver && !isAlone) lines.push("voters: a repair was interrupted. The new disk id replaces the old one");
   if (catalogue) {
@@ -93,6 +95,7 @@ export function planLines(plan: RepairPlan): string[] {
     lines.push(
       `${describeStream(checked, group)}: will be empty when the node starts${plan.observers.length > 0 ? ", unless an observer has it" : ""}`,
     );
+  if (isAlone && startingEmpty(plan).length > 0) lines.push(`other folders: keep them. ${otherFoldersHint}`);
   for (const { id, fork } of catalogue?.streams ?? [])
     if (fork?.isDraft) lines.push(`${describeStream(checked, id)}: an incomplete fork, which the node deletes`);
   lines.push(...pauseLines(plan));
@@ -105,7 +108,10 @@ function pauseLines(plan: RepairPlan): string[] {
   const resumption =
     "only copies: the cluster resumes each once this node and all observers run. An observer's longer copy is used, and consumers move back";
   const which = catalogue ? "all streams" : "the streams that may lose records";
-  return [...(resumesInCluster(plan) ? [resumption] : []), `retention and expiry: paused for ${which}. ${resumeHint}`];
+  // `mergeCatalogues` prefers an observer's entries, which have no branch.
+  const unless = catalogue && plan.observers.length > 0 ? ", except those that an observer restores completely" : "";
+  const pause = `retention and expiry: paused for ${which}${unless}. ${resumeHint}`;
+  return [...(resumesInCluster(plan) ? [resumption] : []), pause];
 }
 
 /** Describes what a repair means for archived records. Only a stream's log lists them. */

@@ -59,7 +59,7 @@ import {
   type RepairRequest,
   withPolicy,
 } from "./repair-plan.ts";
-import { corruptionsIn, findingLines, isCorrupt, jsonOfCheck } from "./report.ts";
+import { corruptionsIn, findingLines, isCorrupt, jsonOfCheck, startFirstLines } from "./report.ts";
 import { consumersIdOf, isOwn, keptEndOf, rewindConsumers } from "./rewind-consumers.ts";
 import { repeatSoleVoter, takeOver } from "./take-over.ts";
 
@@ -162,7 +162,7 @@ async function nextStep(host: OfflineHost, folder: string, options: RepairOption
         await print(renameLines(plan));
         return { kind: "renamed", quarantines: await renameSegments(disk, folder, systemHash, plan.misplaced) };
       }
-      await print(planLines(plan));
+      await print([...(plan.kind === "in place" ? startFirstLines(checked) : []), ...planLines(plan)]);
       const id = plan.kind !== "in place" ? newId(host, checked, options) : undefined;
       const quarantine = await prepare(host, folder, plan, voters, id);
       if (id && options.newDiskId) await print([`node id: ${id.nodeId}`]);

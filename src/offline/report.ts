@@ -3,6 +3,7 @@
  * @module
  */
 import { counted, formatBytes, formatRecords, formatSeconds } from "../base/units.ts";
+import { earlierRepairHint } from "../model/loss-plan.ts";
 import { describeLoss, type Finding, type Lost } from "./check/finding.ts";
 import type { CheckedFolder } from "./check/folder-check.ts";
 
@@ -49,7 +50,8 @@ export function startFirstLines(checked: CheckedFolder): string[] {
   const hasOthers = names.voters.length > 1 || Boolean(names.facts.chosen.observers?.length);
   if (!hasOthers || journal?.isCorrupt !== false || !corruptionsIn(checked).some(({ lost }) => lost)) return [];
   return [
-    'Other nodes may have the corrupt part. Start this node and all others first: it then repairs itself, and loses nothing. Repair the folder only if "tailrace cluster status" keeps asking for it',
+    'Other nodes may have the corrupt part. Start this node and all others first: it may then repair itself, and lose nothing, even if each copy is corrupt in another place. Repair the folder only if the node or "tailrace cluster status" keeps asking for it',
+    earlierRepairHint,
   ];
 }
 

@@ -630,7 +630,7 @@ export class ClusterStream implements ServedStream {
       return corruptCopy(label, error.why, error.facts, replica?.status.isSoleVoter ? place : undefined);
     }
     const isLeaderless = error instanceof NotLeaderError || error instanceof RejectedError;
-    return isLeaderless ? noLeader(label, this.#context.limits) : error;
+    return isLeaderless ? noLeader(label, this.#context.limits, this.#context.noLeaderHint?.(this.id)) : error;
   }
 
   /**

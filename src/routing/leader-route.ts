@@ -52,6 +52,8 @@ export interface RouteContext {
   readonly waits: Waits;
   /** Returns why this node accepts no changes of streams, cursors and groups now, if that is so. */
   readonly whyNoChanges?: () => { readonly why: string; readonly todo: string } | undefined;
+  /** Returns what a group needs to get a leader, if this node knows that. */
+  readonly noLeaderHint?: (group: number) => string | undefined;
   /** How long this node has known no leader of the cluster. */
   readonly leaderlessMs?: () => number;
   readonly contacts?: Contacts;
@@ -254,7 +256,7 @@ export class LeaderRoute {
   }
 
   async #anywhere<T>(work: LeaderWork<T>): Promise<T> {
-    const { clock, limits, peers, waits } = this.#context;
+    const { clock, peers, waits } = this.#context;
     const endMs = clock.monotonicMs() + this.#leaderWaitMs;
     let mayBeDone = false;
     let corruption: TailraceError | undefined;
@@ -295,8 +297,12 @@ export class LeaderRoute {
     if (mayBeDone) throw outcomeUnknown(work.label);
     throw (
       this.#corruptOnlyCopy(work.label) ??
-      (corruption ? noIntactCopy(work.label, corruption) : noLeader(work.label, limits))
+      (corruption ? noIntactCopy(work.label, corruption) : this.#noLeader(work.label))
     );
+  }
+
+  #noLeader(label: RequestLabel): TailraceError {
+    return noLeader(label, this.#context.limits, this.#context.noLeaderHint?.(this.#group.id));
   }
 
   /** The error if this node has the stream's only replica, and that is corrupt. It can't lead, and no other node will. */
@@ -455,7 +461,7 @@ export class LeaderRoute {
   }
 
   #notLeader(label: RequestLabel, hinted: string | undefined): TailraceError {
-    const { peers, limits } = this.#context;
+    const { peers } = this.#context;
     const { replica } = this.#group;
     replica?.requestLeader();
     const likely = this.#hasVotingReplica
@@ -463,7 +469,7 @@ export class LeaderRoute {
       : (this.#remembered ?? otherHolders(this.#context, this.#group.id)[0]);
     const known = this.#known() ?? hinted ?? likely;
     if (known !== undefined && known !== peers.self) return notLeader(label, peers.addressOf(known));
-    return this.#requester.routing === "refuse" ? noLeader(label, limits) : notLeader(label, undefined);
+    return this.#requester.routing === "refuse" ? this.#noLeader(label) : notLeader(label, undefined);
   }
 
   get #leaderWaitMs(): number {

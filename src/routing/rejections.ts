@@ -33,11 +33,11 @@ export function notLeader({ what, stream }: RequestLabel, leader: NodeAddress | 
   return new TailraceError("not_leader", { what, why, todo }, facts);
 }
 
-/** No leader was found in time. */
-export function noLeader(label: RequestLabel, limits: Limits): TailraceError {
+/** No leader was found in time. @param hint What to do, if this node knows the cause. */
+export function noLeader(label: RequestLabel, limits: Limits, hint?: string): TailraceError {
   const led = label.isLookup ? "cluster" : "stream";
-  const todo = `Try again. If that doesn't help, check that this node can reach a majority of the ${led}'s voters`;
-  return notReady(label, `the ${led} had no leader for ${leaderWait(limits)}`, todo);
+  const todo = `Try again. If that doesn't help, run "tailrace cluster status", and check that this node can reach a majority of the ${led}'s voters`;
+  return notReady(label, `the ${led} had no leader for ${leaderWait(limits)}`, hint ?? todo);
 }
 
 /** No node with a copy responded. */
@@ -68,7 +68,7 @@ export function corruptCopy(
   const step = onlyCopy
     ? repairStep(onlyCopy)
     : 'run "tailrace repair" on the folder that "tailrace cluster recover" names';
-  const todo = `No other node could serve these records. Unless a node that is down has a copy, ${step}`;
+  const todo = `No other voter could serve these records. Unless a node that is down has a copy, ${step}. If an observer has the records, the cluster then copies them back`;
   return new TailraceError("damaged", { what, why, todo }, facts);
 }
 

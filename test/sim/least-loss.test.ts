@@ -9,6 +9,7 @@ import { planOf, previewAdvice, requestFor } from "../../src/cluster/diagnosis/r
 import type { NodeHost } from "../../src/node/host.ts";
 import { changingFolder } from "../../src/offline/check/open-folder.ts";
 import { repairOn } from "../../src/offline/repair.ts";
+import type { RepairRequest } from "../../src/offline/repair-plan.ts";
 import type { Shape } from "../../src/sim/node/cluster.ts";
 import { filesOf } from "../../src/sim/node/damage.ts";
 import { copiesOn } from "../../src/sim/node/folders.ts";
@@ -16,6 +17,7 @@ import { dataFolder, type Machine } from "../../src/sim/node/machine.ts";
 import { openStage, type Stage } from "../../src/sim/node/run.ts";
 import { simulate } from "../../src/sim/node/simulation.ts";
 import { World } from "../../src/sim/node/world.ts";
+import { StreamState } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { all } from "../client/support/all.ts";
 
 /** So large that each record goes to a segment. */
@@ -75,6 +77,16 @@ function zeroJournal({ operator }: Stage, machine: Machine): void {
 async function crash(...machines: Machine[]): Promise<void> {
   for (const machine of machines) machine.cutPower();
   await Promise.all(machines.map((machine) => machine.switchOff()));
+}
+
+/** Repairs a stopped node's folder, and returns the output. */
+async function repairText(machine: Machine, request: RepairRequest = {}): Promise<string> {
+  const lines: string[] = [];
+  const print = async (more: readonly string[]) => void lines.push(...more);
+  await machine.command((host) =>
+    changingFolder(host, dataFolder, (locked) => repairOn(locked, dataFolder, { ...request, acceptLoss: true }, print)),
+  );
+  return lines.join("\n");
 }
 
 function repairing(host: NodeHost): Promise<void> {
@@ -137,6 +149,10 @@ scenario("a repaired only voter waits for its observer, and gets its records bac
   await repairAndStart(stage, voter);
   await scene.world.sleep(20_000);
   assert.match(await statusText(stage), /Start b, which may have the lost records/);
+  const append = scene.cluster.through(voter.url, ({ services }) =>
+    services.log.append({ stream: "s", records: [{}] }),
+  );
+  await assert.rejects(append, (error) => /Start b, which may have the lost records/.test(toRequestError(error).todo));
 
   observer.switchOn();
   await operator.cure();
@@ -219,6 +235,7 @@ scenario(
     await flip(stage, voter, "users/");
     await flip(stage, voter, "<s 5>");
     const images = [voter.disk.image(), observer.disk.image()];
+    assert.match(await repairText(voter), /paused for all streams, except those that an observer restores completely/);
 
     for (let killAfterMs = 0, isKilled = true; isKilled; killAfterMs += 10) {
       await Promise.all([voter.switchOff(), observer.switchOff()]);
@@ -231,6 +248,114 @@ scenario(
       await assertHas(stage, "s", 10);
       assert.equal((await streams.listQuotas({})).quotas.length, 1);
     }
+  },
+);
+
+scenario(
+  "after two of three journals were repaired, all advice names the other folders",
+  { voters: 3 },
+  async (stage) => {
+    const { operator, scene } = stage;
+    const otherFolders = /"Get streams from another folder"/;
+    await fill(stage, "single", 10, { bytes: largeBytes, replicationFactor: 1 });
+    await fill(stage, "other", 10);
+    const holder = await holderOf(stage, "single");
+    const [second, intact] = scene.cluster.running.filter((machine) => machine !== holder);
+    assert.ok(second && intact);
+    await crash(holder, second, intact);
+    for (const machine of [holder, second]) {
+      await flip(stage, machine, "<other 8>");
+      const output = await repairText(machine);
+      assert.match(output, /the cluster gets no leader/);
+      assert.match(output, otherFolders);
+    }
+    for (const machine of [holder, second, intact]) machine.switchOn();
+    await scene.world.sleep(30_000);
+    const status = await statusText(stage);
+    assert.match(status, /journal was corrupt counts as a lost disk/);
+    assert.match(status, otherFolders);
+
+    await Promise.all([holder, second, intact].map((machine) => machine.switchOff()));
+    assert.match(await repairText(intact, { alone: true }), otherFolders);
+    // The manual serves a copy of this folder. Here it is the only one that is left.
+    for (const machine of [second, intact]) operator.wipe(machine);
+    await operator.continueAlone();
+    await operator.cure();
+    await assertHas(stage, "single", 10);
+  },
+);
+
+scenario("two copies that are corrupt in different places repair each other", { observers: 1 }, async (stage) => {
+  const { operator, scene } = stage;
+  const [voter, observer] = [scene.cluster.machineOf("a"), scene.cluster.machineOf("b")];
+  await fill(stage, "s", 20, { bytes: largeBytes });
+  await Promise.all([voter.switchOff(), observer.switchOff()]);
+  await flip(stage, voter, "<s 2>");
+  await flip(stage, observer, "<s 18>");
+  const image = voter.disk.image();
+  assert.match(
+    await repairText(voter),
+    /^Other nodes may have the corrupt part. Start this node.*\n.*keep its aside\//,
+  );
+
+  voter.insertDisk(image);
+  for (const machine of [voter, observer]) machine.switchOn();
+  await scene.world.sleep(30_000);
+  await assertHas(stage, "s", 20);
+  await operator.cure();
+});
+
+scenario("the advice to repair a second copy names the quarantine of the first", { observers: 1 }, async (stage) => {
+  const { operator, scene } = stage;
+  const [voter, observer] = [scene.cluster.machineOf("a"), scene.cluster.machineOf("b")];
+  await fill(stage, "s", 20, { bytes: largeBytes });
+  await Promise.all([voter.switchOff(), observer.switchOff()]);
+  await flip(stage, voter, "<s 2>");
+  await flip(stage, observer, "<s 18>");
+  await repairAndStart(stage, voter);
+  observer.switchOn();
+  await scene.world.sleep(30_000);
+
+  assert.match(await statusText(stage), /aside\//);
+  await observer.switchOff();
+  assert.match(await repairText(observer), /keep its aside\//);
+  observer.switchOn();
+  await operator.cure();
+  await assertHas(stage, "s", 18);
+});
+
+scenario(
+  "an only voter lists its streams although a segment is missing, and gets it back",
+  { observers: 1 },
+  async (stage) => {
+    const { operator, scene } = stage;
+    const voter = scene.cluster.machineOf("a");
+    await fill(stage, "s", 10, { bytes: largeBytes });
+    await fill(stage, "whole", 1);
+    await voter.switchOff();
+    const { id } = present((await copiesOn(voter)).get("s"), "the node has the stream");
+    await voter.command(({ disk }) => disk.remove(`${dataFolder}/groups/${id}/1/${"0".repeat(20)}.log`));
+    operator.damaged.add(voter);
+    voter.switchOn();
+    await scene.world.sleep(30_000);
+
+    await scene.cluster.through(voter.url, async ({ services }) => {
+      const { streams } = await services.streams.listStreams({});
+      assert.deepEqual(
+        streams.map(({ name, state }) => [name, state]),
+        [
+          ["s", StreamState.UNAVAILABLE],
+          ["whole", StreamState.UNSPECIFIED],
+        ],
+      );
+      await assert.rejects(services.log.read({ stream: "s" }), (error) =>
+        /run "tailrace repair .*If an observer has the records/.test(toRequestError(error).todo),
+      );
+    });
+    await voter.switchOff();
+    await repairAndStart(stage, voter);
+    await operator.cure();
+    await assertHas(stage, "s", 10);
   },
 );
 

@@ -54,7 +54,8 @@ const timedOut = (id: string) =>
   "set its --advertise-api to a URL that works from here. The streams that it leads were not checked";
 const orRepair =
   'Only if a majority of the disks is permanently lost, stop all nodes, copy their folders, and run "tailrace repair DIR --alone --save-plan plan.json" on the most ' +
-  'complete one (still intact: a). Records that the repaired folder lacks are lost: see "A majority is lost" in docs/reference/cluster-recovery.md, or in kubernetes.md';
+  'complete one (still intact: a). The new cluster has only the records of that folder: see "A majority is lost" in docs/reference/cluster-recovery.md, or in kubernetes.md. ' +
+  'Streams that start empty may be intact in other folders, even in repaired ones: see "Get streams from another folder" in docs/reference/data-folders.md';
 const startOrRepair = (nodes: string) => `Start ${nodes} with the same data, and nothing is lost. ${orRepair}`;
 const orRecover = (nodes: string) =>
   `Only if the disks are permanently lost, run "tailrace cluster recover ${nodes}" to see what is lost`;
@@ -480,7 +481,7 @@ const cases: readonly Case[] = [
     expected: [
       "problem: The cluster has no majority: 1 of 3 voters is up with its data, and 2 are needed. Missing: b (runs on a new disk), " +
         "c (runs on a new disk) | A new disk can't vote until a majority admits it, so waiting doesn't help. " +
-        `Start b, c with the earlier data, and nothing is lost. ${orRepair}`,
+        `Start b, c with the earlier data, if that is intact, and nothing is lost. A folder whose journal was corrupt counts as a lost disk, even after its repair. ${orRepair}`,
     ],
   },
   {
@@ -494,7 +495,7 @@ const cases: readonly Case[] = [
     expected: [
       "problem: The cluster has no majority: 1 of 3 voters is up with its data, and 2 are needed. Missing: b (runs on a new disk), " +
         "c (runs on a new disk) | A new disk can't vote until a majority admits it, so waiting doesn't help. " +
-        `Start b, c with the earlier data, and nothing is lost. ${orRepair}`,
+        `Start b, c with the earlier data, if that is intact, and nothing is lost. A folder whose journal was corrupt counts as a lost disk, even after its repair. ${orRepair}`,
       "warning: Node b is starting: waiting for a leader | The cluster needs a majority first",
     ],
   },

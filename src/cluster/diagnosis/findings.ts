@@ -8,7 +8,7 @@
 import { counted, formatBytes, formatCount, formatDuration } from "../../base/units.ts";
 import { exposureWords } from "../../model/exposure.ts";
 import { streamsMaxHint } from "../../model/limits.ts";
-import { compareObserversHint } from "../../model/loss-plan.ts";
+import { compareObserversHint, otherFoldersHint } from "../../model/loss-plan.ts";
 import { replicasSlack } from "../../model/member.ts";
 import { consumersName, metaName } from "../../model/stream-name.ts";
 import { toExposures } from "../../wire/exposure.ts";
@@ -179,7 +179,8 @@ function noMajority(overview: Overview, nowMs: number): Finding {
   const start =
     voters.length - replaced.length >= needed
       ? `Start ${listed(down)} with the same data, and nothing is lost`
-      : `A new disk can't vote until a majority admits it, so waiting doesn't help. Start ${listed(missing)} with the earlier data, and nothing is lost`;
+      : `A new disk can't vote until a majority admits it, so waiting doesn't help. Start ${listed(missing)} with the earlier data, if that is intact, and nothing is lost. ` +
+        "A folder whose journal was corrupt counts as a lost disk, even after its repair";
   return problem(
     `The cluster has no majority: ${intact.length} of ${voters.length} voters ${up}, and ${needed} ${needed === 1 ? "is" : "are"} needed. Missing: ${which.join(", ")}`,
     `${replacedAdvice(overview)}${start}. ${aloneAdvice(overview, "the disks is permanently lost", intact)}`,
@@ -204,8 +205,8 @@ function aloneAdvice({ cluster, servers }: Overview, condition: string, intact: 
   const compare = observers && `. ${compareObserversHint(observers)}`;
   return (
     `Only if a majority of ${condition}, stop all nodes, copy their folders, and run "tailrace repair DIR --alone --save-plan plan.json" ` +
-    `on the most complete one${survivors}${compare}. Records that the repaired folder lacks are lost: see "A majority is lost" in ` +
-    "docs/reference/cluster-recovery.md, or in kubernetes.md"
+    `on the most complete one${survivors}${compare}. The new cluster has only the records of that folder: see "A majority is lost" in ` +
+    `docs/reference/cluster-recovery.md, or in kubernetes.md. ${otherFoldersHint}`
   );
 }
 

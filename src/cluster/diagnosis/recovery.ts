@@ -5,7 +5,7 @@
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { shellWord } from "../../base/shell-word.ts";
 import { resumeHint } from "../../model/branch.ts";
-import type { LossPlan } from "../../model/loss-plan.ts";
+import { earlierRepairHint, type LossPlan } from "../../model/loss-plan.ts";
 import { repairStep } from "../../model/repair-advice.ts";
 import type {
   RecoveredStream,
@@ -59,6 +59,7 @@ export function previewAdvice(preview: RecoverStreamsResponse, named: readonly s
     replaced.length > 0 &&
       `On a new disk: ${replaced.join(", ")}. If an earlier disk still exists, go back to it instead. Otherwise leave the node running: it keeps its current disk.`,
     corrupt.length > 0 && `Corrupt copies on ${corrupt.join(", ")} don't count. A repair may save a part of them.`,
+    streams.some((stream) => stream.corrupt) && `${earlierRepairHint}.`,
     streams.some(({ nodeId }) => nodeId === "") && "A stream without a copy starts again with no records.",
     streams.some(({ stream }) => stream === "_consumers") &&
       "_consumers holds the cursors, groups and subscriptions. List them after the recovery, and create the lost ones again.",

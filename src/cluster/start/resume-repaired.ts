@@ -16,7 +16,7 @@ const pausePerStreamMs = 0.25;
 
 /** @returns A function that says why the streams have to wait, and what to do. */
 export function resumeRepairedStreams(
-  { options, node, streams }: Routing,
+  { options, node, streams, resumeHints }: Routing,
   cluster: Proposals,
 ): () => string | undefined {
   const { dataFolder, logger, fault, disposal } = options;
@@ -34,6 +34,8 @@ export function resumeRepairedStreams(
     const { waitingIds, missing } = await cluster.resumeRepaired({ node, ids }, itself);
     await keepRepaired(options.host.disk, dataFolder, waitingIds);
     const hint = `Start ${missing.join(", ")}, which may have the lost records. To do without, see "tailrace cluster recover"`;
+    resumeHints.clear();
+    for (const id of missing.length > 0 ? waitingIds : []) resumeHints.set(id, `The stream was repaired. ${hint}`);
     report(missing.length > 0 ? hint : undefined);
   };
   // The first pause lets gossip find the observers.

@@ -30,6 +30,8 @@ export interface Routing extends Replicating {
   readonly reconciler: Reconciler;
   readonly sweep: DormantSweep;
   readonly readiness: ReadinessCheck;
+  /** What each repaired stream needs to resume, by id. `resume-repaired.ts` keeps it current. */
+  readonly resumeHints: Map<number, string>;
 }
 
 /** A restarted node waits this long for a leader of `_meta`, then starts serving without one. */
@@ -78,6 +80,7 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
   disposal.defer("streams", () => contacts.stop());
   let readiness: ReadinessCheck | undefined;
   const holders = (group: number) => holdersOf(group, streams, replicating);
+  const resumeHints = new Map<number, string>();
   const routed = new ClusterStreams({
     local: streams,
     peers: forward,
@@ -89,6 +92,7 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
     canLead: () => !options.isStopping() && !replicating.isFull(),
     allKnowWishes: () => current.isOnAllNodes("creation_wishes"),
     whyNoChanges: () => (isSoleVoter(replicating) ? foreignSeedsWords(membership.foreignSeeds, true) : undefined),
+    noLeaderHint: (group) => resumeHints.get(group),
     leaderlessMs: () => readiness?.leaderlessMs ?? 0,
     holders,
     near: new NearNodes(() => membership.members(), holders),
@@ -137,7 +141,7 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
     catchUpMaxBatches: driver.options.settings.catchUpMaxBatches,
   });
   disposal.defer("streams", () => readiness.stop());
-  return { ...replicating, streams, routed, forward, reconciler, sweep, readiness };
+  return { ...replicating, streams, routed, forward, reconciler, sweep, readiness, resumeHints };
 }
 
 function newcomerOf(replicating: Replicating, streams: LocalStreams, reconciler: Reconciler): Newcomer {

@@ -61,6 +61,7 @@ import {
 } from "./repair-plan.ts";
 import { corruptionsIn, findingLines, isCorrupt, jsonOfCheck, startFirstLines } from "./report.ts";
 import { consumersIdOf, isOwn, keptEndOf, rewindConsumers } from "./rewind-consumers.ts";
+import { checkBootstrap } from "./small-files.ts";
 import { repeatSoleVoter, takeOver } from "./take-over.ts";
 
 export interface RepairOptions extends RepairRequest {
@@ -87,6 +88,7 @@ export type Print = (lines: readonly string[]) => Promise<void>;
  */
 export async function repairOn(host: OfflineHost, folder: string, options: RepairOptions, print: Print): Promise<void> {
   const { disk } = host;
+  await checkBootstrap(disk, folder);
   if (await isExchangeOpen(disk, folder)) {
     const quarantine = await Quarantine.make(disk, folder);
     await exchange(disk, folder, () => quarantine.move("journal"));

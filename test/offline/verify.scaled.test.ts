@@ -4,6 +4,10 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { describe, test } from "node:test";
 import { connectTo } from "../../src/cli/common/connection.ts";
+import { systemHash } from "../../src/host/hash.ts";
+import { nodeDisk } from "../../src/host/node-disk.ts";
+import { writeMembers } from "../../src/log/members-file.ts";
+import { BootstrapFile } from "../../src/membership/bootstrap-file.ts";
 import { once } from "../format/both-readers.ts";
 import { runCli } from "../support/cli.ts";
 import { isLong } from "../support/long.ts";
@@ -194,4 +198,25 @@ describe("verify rejects with a clear error", () => {
     assert.equal(code, 1);
     assert.match(stderr, /newer version/);
   });
+});
+
+test("verify and repair report a corrupt bootstrap file, and verify notes the other small files", {
+  timeout,
+}, async () => {
+  const data = copied((await cleanly()).data);
+  await (await BootstrapFile.open(data, nodeDisk(), systemHash)).addClaim("instance");
+  await writeMembers(nodeDisk(), data, systemHash, { clusterId: "00", isSoleVoter: true, observers: [] });
+  assert.deepEqual((await verify(data)).findings, []);
+  for (const file of ["bootstrap", "members", "journal/synced"]) flip(data, file, 12);
+
+  const { findings } = await verify(data);
+  const repair = await runCli(nowhere, ["repair", data, "--accept-loss"]);
+
+  assert.deepEqual(
+    findings.map(({ kind, file }) => `${kind} ${file}`),
+    ["damage bootstrap", "note members", "note journal/synced"],
+  );
+  for (const text of [findings[0]?.what ?? "", repair.stderr])
+    assert.match(text, /bootstrap is corrupt.*move only this file away/s);
+  assert.equal(repair.code, 1);
 });

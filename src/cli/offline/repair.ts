@@ -18,6 +18,7 @@ import { planLines } from "../../offline/repair-lines.ts";
 import { lossPlanOf } from "../../offline/repair-losses.ts";
 import { isNeeded, losesNothing, startingEmpty } from "../../offline/repair-plan.ts";
 import { corruptionsIn, findingLines, isCorrupt, jsonOfCheck, startFirstLines } from "../../offline/report.ts";
+import { checkBootstrap } from "../../offline/small-files.ts";
 import { giveUpObservers } from "../../offline/without-observers.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { lossLines, type PlanOptions, printPreview, readPlan, savePlan } from "../common/plan-file.ts";
@@ -105,6 +106,7 @@ async function showPlan(folder: string, options: RepairFlags, report: Report): P
   const { print } = report;
   const beginMs = systemClock.monotonicMs();
   return await readingFolder(folder, async (read) => {
+    await checkBootstrap(read.disk, read.path);
     if (await isExchangeOpen(nodeDisk(), read.path)) {
       await print(["a repair of this folder was interrupted. Run it again with --accept-loss, or with its --plan"]);
       return exitCodes.failed;

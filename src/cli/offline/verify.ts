@@ -18,6 +18,7 @@ import {
   startFirstLines,
   summaryLine,
 } from "../../offline/report.ts";
+import { smallFileFindings } from "../../offline/small-files.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { standardOutput } from "../common/output.ts";
 import { openBar, type Progress } from "../common/progress.ts";
@@ -30,13 +31,19 @@ export interface VerifyOptions {
 /** Runs the command. Resolves with the exit code: 0 if the folder is intact, 1 if it is corrupt. */
 export async function verifyFolder(folder: string, options: VerifyOptions): Promise<number> {
   const startMs = systemClock.monotonicMs();
-  return await checkWithProgress(folder, { quiet: options.quiet === true }, async (checked) => {
-    await printReport(checked, systemClock.monotonicMs() - startMs, options);
+  return await checkWithProgress(folder, { quiet: options.quiet === true }, async (ofLogs, { disk }) => {
+    const checked = { ...ofLogs, findings: [...ofLogs.findings, ...(await smallFileFindings(disk, ofLogs))] };
+    await printReport(checked, systemClock.monotonicMs() - startMs, options, isCorrupt(ofLogs));
     return isCorrupt(checked) ? exitCodes.failed : exitCodes.ok;
   });
 }
 
-async function printReport(checked: CheckedFolder, elapsedMs: number, options: VerifyOptions): Promise<void> {
+async function printReport(
+  checked: CheckedFolder,
+  elapsedMs: number,
+  options: VerifyOptions,
+  needsRepair: boolean,
+): Promise<void> {
   const output = standardOutput();
   if (options.json) {
     await output.write(`${JSON.stringify(jsonOfCheck(checked, elapsedMs))}\n`);
@@ -45,7 +52,7 @@ async function printReport(checked: CheckedFolder, elapsedMs: number, options: V
   const shown = options.quiet ? corruptionsIn(checked) : checked.findings;
   const lines = shown.flatMap((finding) => findingLines(checked, finding));
   if (isCorrupt(checked) || !options.quiet) lines.push(summaryLine(checked, elapsedMs));
-  if (isCorrupt(checked))
+  if (needsRepair)
     lines.push(
       ...startFirstLines(checked),
       `"tailrace repair ${shellWord(checked.path)}" shows what can be kept. It changes nothing`,
@@ -57,7 +64,7 @@ async function printReport(checked: CheckedFolder, elapsedMs: number, options: V
 export async function checkWithProgress<T>(
   folder: string,
   { quiet = false, ...options }: Pick<CheckOptions, "visit" | "visitFrame" | "wants"> & { quiet?: boolean },
-  use: (checked: CheckedFolder) => Promise<T>,
+  use: (checked: CheckedFolder, folder: ReadFolder) => Promise<T>,
 ): Promise<T> {
   let bar: Progress | undefined;
   let done = 0;
@@ -75,7 +82,7 @@ export async function checkWithProgress<T>(
   const check = (read: ReadFolder) =>
     checkFolder(read, { ...options, hash: systemHash, sized, progress }, (checked) => {
       stopBar();
-      return use(checked);
+      return use(checked, read);
     });
   return await withDiskHints(() => readingFolder(folder, check)).finally(stopBar);
 }

@@ -127,6 +127,7 @@ async function checkLogs(
     hash,
     path,
     isClean: journal.isClean,
+    isJournalCorrupt: journal.isCorrupt,
     places,
     visit: (batch: StoredBatch, place: BatchPlace) => {
       names.visit(batch, place.isConnected);

@@ -5,13 +5,15 @@
  * - Below the flushed position, every batch must continue the chain of the batches before it.
  * - Above the flushed position, the first batch that breaks the chain is a torn write, and marks the end of the
  *   segments. But if the batch is known to have been synced, it is corrupt.
- * - Batches that exist only in the journal are checked last.
+ * - Batches that exist only in the journal are checked next.
+ * - A corrupt journal may lack the trim that removed a segment, so the segments after a missing one are checked last.
  * @module
  */
 
 import { sameBytes } from "../../base/bytes.ts";
 import type { DiskReads } from "../../host/disk.ts";
 import type { Hash } from "../../host/hash.ts";
+import { withFile } from "../../log/disk/files.ts";
 import { whyNotAfter } from "../../log/format/batch-chain.ts";
 import { batchBytes, whyMisnamed } from "../../log/format/batch-reader.ts";
 import { positionAfter } from "../../log/format/stored-batch.ts";
@@ -36,6 +38,7 @@ export interface CheckContext extends BatchVisitor {
   readonly path: string;
   /** The last stop was clean, so bytes above the flushed positions are ignored. */
   readonly isClean: boolean;
+  readonly isJournalCorrupt: boolean;
   readonly places: SegmentPlaces;
 }
 
@@ -102,6 +105,7 @@ class LogCheck {
     let next: number | undefined = this.#known.base.index;
     while (next !== undefined) next = await this.#segment(next);
     await this.#journaledBatches();
+    if (this.#context.isJournalCorrupt) await this.#detachedSegments();
     this.#found.closeGap(this.#known.flushed.end);
     const { all, counts, intactEnd, excess, end } = this.#found;
     return {
@@ -328,6 +332,35 @@ class LogCheck {
     let next = index;
     while (next < journaled.endIndex && (await journaled.at(next)).length === 0) next += 1;
     this.#found.end = { ...this.#found.end, index: next, digest: undefined };
+  }
+
+  /**
+   * Reports the segments that follow a missing one above the flushed position, and counts their batches as lost. A repair
+   * must quarantine them: it writes the journaled batches to segments, which would overwrite them or end before them.
+   */
+  async #detachedSegments(): Promise<void> {
+    if (!this.#found.isIntact || this.#known.hasOpenTruncation) return;
+    const { disk, path, hash } = this.#context;
+    const { group, base } = this.#known;
+    const missing = this.#intactInSegments?.end.index ?? base.index;
+    const detached = [...this.#files].filter(([first, { file, segment }]) => {
+      return first > missing && segment !== undefined && file === segmentPath(this.#known, first);
+    });
+    if (detached.length === 0) return;
+    this.#found.corruption(segmentPath(this.#known, missing), 0, "the file is missing, but a later segment exists");
+    this.#found.end = { ...this.#found.end, digest: undefined };
+    for (const [firstIndex, { file: name, sizeBytes }] of detached) {
+      const visit = (batch: StoredBatch, position: number) => {
+        if (batch.index >= this.#found.end.index) this.#found.take(batch, name, position);
+        return true;
+      };
+      const start = { ...logBeginning(0), index: firstIndex, digest: undefined };
+      await withFile(disk, `${path}/${name}`, (file) => {
+        const segment = { file, group, firstIndex, sizeBytes, hash, journaled: async () => [] };
+        return new ChainReader(segment).walk(0, start, { visit });
+      });
+    }
+    this.#found.forgetGap();
   }
 
   /** Compares the end of the chain with the flushed position that the journal recorded. */

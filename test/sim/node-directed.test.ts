@@ -803,6 +803,20 @@ directed("the status names a stream whose only replica is on a dead node", { vot
   restart();
 });
 
+directed("the operator gives up no repaired disk whose node is about to start", { voters: 3 }, async (stage) => {
+  const { app, operator, scene } = stage;
+  app.feed("s", { count: 1, replicationFactor: 1 });
+  await scene.world.sleep(6_000);
+  const machine = await leaderOf(stage);
+  const restart = machine.beginOutage();
+  machine.cutPower();
+  operator.damaged.add(machine);
+  operator.lost.add(machine.nodeId);
+  await scene.world.sleep(15_000);
+  assert.equal(await operator.recover([machine.nodeId]), false);
+  restart();
+});
+
 directed(
   "an only copy that is corrupt after a snapshot doesn't offer it as the latest",
   { isStandalone: true },

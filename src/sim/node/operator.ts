@@ -101,9 +101,13 @@ export class Operator {
     const [, toRepair] = /stop node (\w+), and run "tailrace repair/.exec(next) ?? [];
     if (toRepair && this.#random.chance(0.7)) return await this.#repair(cluster.machineOf(toRepair));
     const names = /"tailrace cluster recover(.*?) --save-plan/.exec(next)?.[1]?.split(" ").filter(Boolean);
-    // A node that lost a disk in an earlier incident may merely be down now.
+    // A node that lost a disk in an earlier incident may merely be down now. So may one that is starting on a damaged or
+    // repaired folder: "If a node's disk still exists, start the node with it instead".
+    const isStarting = ({ isOn, hasData, rejection }: Machine) => isOn && hasData && rejection === undefined;
     const isMerelyDown = (machine: Machine) =>
-      preview.downNodeIds.includes(machine.nodeId) && cluster.members.has(machine) && !this.damaged.has(machine);
+      preview.downNodeIds.includes(machine.nodeId) &&
+      cluster.members.has(machine) &&
+      (!this.damaged.has(machine) || isStarting(machine));
     if (!names?.every((id) => this.lost.has(id) && !isMerelyDown(cluster.machineOf(id)))) return false;
     const plan = planOf(preview, named);
     if (plan === undefined) return await this.recover(names);

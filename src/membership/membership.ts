@@ -25,6 +25,7 @@ import { DataFolderError } from "../model/disk-errors.ts";
 import { type Epochs, excludes, noEpochs } from "../model/epochs.ts";
 import { invalidField, TailraceError } from "../model/errors.ts";
 import { type Member, type MemberList, mayBeUp } from "../model/member.ts";
+import { keepFolderHint } from "../model/repair-advice.ts";
 import { type NodeId, nodeOf, type ReplicaId, replicaId } from "../raft/types.ts";
 import { hexOf } from "../replica/core-batch.ts";
 import { supportedLevels } from "../wire/features.ts";
@@ -414,9 +415,7 @@ export class Membership implements MemberList, MemberService {
     const { folder, mustEnd } = this.#options;
     this.stop();
     const what = `The disk of ${folder} was declared lost by "tailrace cluster recover", according to node "${by}". A recovery excludes every folder that doesn't take part in it, and every earlier snapshot`;
-    const hint =
-      'Move the folder away, start the node with an empty one, and run "tailrace cluster status". Keep the old folder: it may have ' +
-      "records that the cluster lost";
+    const hint = `Move the folder away, start the node with an empty one, and run "tailrace cluster status". ${keepFolderHint}`;
     mustEnd(new DataFolderError(what, hint));
   }
 

@@ -1,5 +1,6 @@
 import { shellWord } from "../base/shell-word.ts";
 import { DataFolderError } from "../model/disk-errors.ts";
+import { keepFolderHint } from "../model/repair-advice.ts";
 import type { NodeId } from "../raft/types.ts";
 
 /** The error for a folder that dates from when its node was the only voter. */
@@ -15,8 +16,9 @@ export function outdatedError(
   }
   return new DataFolderError(
     `The data folder ${folder} is an old copy, such as a disk snapshot: it has this node as the only voter, but node "${accordingTo}" knows of later voters`,
-    `Move the folder away, and keep it: it has any records that this node has acknowledged by itself. Start the node with an empty folder, --node-id ${nodeId} and the other nodes as --seeds. ` +
+    `Move the folder away, and start the node with an empty folder, --node-id ${nodeId} and the other nodes as --seeds. ` +
       'It then copies their data, and "tailrace cluster status" says whether anything is left to do. ' +
+      `${keepFolderHint}. ` +
       `Only if all other disks are lost, run "tailrace repair ${shellWord(folder)} --alone" to start a new cluster from this folder`,
   );
 }

@@ -14,6 +14,7 @@ import { loadId } from "../log/format/folder-id.ts";
 import { readMembers } from "../log/members-file.ts";
 import { BootstrapFile, type CopyRecord, readCopyRecord } from "../membership/bootstrap-file.ts";
 import { resumeHint } from "../model/branch.ts";
+import { keepFolderHint } from "../model/repair-advice.ts";
 import { metaGroup } from "../model/stream-name.ts";
 import { isOwnLog } from "../wire/own-log.ts";
 import { changingFolder, noDataFolder, readingFolder } from "./check/open-folder.ts";
@@ -31,7 +32,8 @@ export async function copyRecordOf(disk: DiskReads, folder: string): Promise<Cop
 export function copyLines(folder: string, { original, isOutdated }: CopyRecord): string[] {
   if (isOutdated) {
     return [
-      `${folder} is an old copy, such as a disk snapshot. If the cluster has other voters, start the node with an empty folder.`,
+      `${folder} is an old copy, such as a disk snapshot. If the cluster has other voters, move the folder away, and start the node with an empty folder.`,
+      `${keepFolderHint}.`,
       `Only if no other folder is more complete, run "tailrace repair ${shellWord(folder)} --alone"`,
     ];
   }

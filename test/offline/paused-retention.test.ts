@@ -151,8 +151,9 @@ test("a copy that replaces its original has its retention paused, and an outdate
   const file = await BootstrapFile.open(data, nodeDisk(), systemHash);
   await file.saveCopy({ diskId, original: "b", isOutdated: true });
   const { code, stdout } = await run("", ["repair", data, "--keep-disk-id", "--accept-loss"]);
-  assert.deepEqual([code, /is an old copy/.test(stdout)], [1, true]);
-  await assert.rejects(start(data), /is an old copy/);
+  const advice = /is an old copy.*Keep the old folder.*"Get streams from another folder"/s;
+  assert.deepEqual([code, advice.test(stdout)], [1, true]);
+  await assert.rejects(start(data), advice);
   await file.saveCopy({ diskId, original: "127.0.0.1:1" });
   await runOk("", ["repair", data, "--keep-disk-id", "--accept-loss"]);
   await using client = connect((await start(data)).url);

@@ -13,7 +13,7 @@ import { type Lifetime, renewed } from "../model/lifetime.ts";
 import { type Quota, quotaPattern, quotasMax, withQuota } from "../model/quota.ts";
 import { consumersName } from "../model/stream-name.ts";
 import { type StreamSettings, settingsInUse, withPrefix } from "../model/stream-settings.ts";
-import { withMove, withSpans } from "../model/uptime.ts";
+import { withLateOutage, withMove, withSpans } from "../model/uptime.ts";
 import {
   type ChosenVoters,
   chosenOf,
@@ -269,7 +269,10 @@ export const changeKinds = {
     toMessage: (_: ServedReport) => ({}),
     outerFields: (report) => ({ served: toServed(report) }),
     fromMessage: (_, { served }) => served && fromServed(served),
-    apply: ({ spans, nowMicros }, { facts }) => ({ uptime: withSpans(facts.uptime, spans, nowMicros) }),
+    apply({ spans, nowMicros, late }, { facts }) {
+      const uptime = withSpans(facts.uptime, spans, nowMicros);
+      return { uptime: uptime && late ? withLateOutage(uptime, late) : uptime };
+    },
     request: { action: () => "Cannot record the cluster's uptime", delivery: "idempotent" },
   }),
 

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "../../test/support/properties.ts";
-import { lacksMajority, lostMicrosSince, outagesMax, type ServedSpan, withSpans } from "./uptime.ts";
+import { lacksMajority, lostMicrosSince, outagesMax, type ServedSpan, withLateOutage, withSpans } from "./uptime.ts";
 
 const steps = fc.array(fc.record({ gap: fc.nat(50), length: fc.nat(50), down: fc.subarray(["a", "b", "c"]) }), {
   minLength: 1,
@@ -39,6 +39,17 @@ test("a report that arrives again, or late, changes nothing", () => {
   const uptime = withSpans(undefined, spans);
   assert.deepEqual(withSpans(uptime, spans), uptime);
   assert.deepEqual(withSpans(uptime, [{ startMicros: 0, endMicros: 50, down: [] }]), uptime);
+});
+
+test("an outage that is reported late adds only what the record lacks, once", () => {
+  const spans = [
+    { startMicros: 0, endMicros: 20, down: [] },
+    { startMicros: 30, endMicros: 100, down: [] },
+  ];
+  const late = { startMicros: 10, endMicros: 60, lostMicros: 50, nodes: ["b"] };
+  const uptime = withLateOutage(withSpans(undefined, spans) ?? assert.fail(), late);
+  assert.deepEqual([lostMicrosSince(uptime, 0, [["b"]]), lostMicrosSince(uptime, 0, [["c"]])], [50, 10]);
+  assert.equal(withLateOutage(uptime, late), uptime);
 });
 
 test("after thousands of outages, streams of any age still count most of the uptime", () => {

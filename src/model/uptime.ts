@@ -19,7 +19,7 @@ export interface ServedSpan {
 export interface Outage {
   readonly startMicros: number;
   readonly endMicros: number;
-  /** Less than the time from start to end if several outages were merged. */
+  /** Differs from the time from start to end if several outages were merged, or if it was reported late. */
   readonly lostMicros: number;
   /** The outage covers the streams that have no majority without these nodes. Empty: all streams. */
   readonly nodes: readonly string[];
@@ -80,6 +80,23 @@ export function withMove(uptime: Uptime, move: { from: readonly string[]; to: re
   if (!uptime.outages.some(isLeftBehind)) return uptime;
   const widened = (outage: Outage) => ({ ...outage, nodes: joined(outage.nodes, move.to) });
   return { ...uptime, outages: uptime.outages.map((outage) => (isLeftBehind(outage) ? widened(outage) : outage)) };
+}
+
+/** How much of an outage the record lacks for a stream that is placed on `outage.nodes`. */
+export function missingMicros(uptime: Uptime, { startMicros, lostMicros, nodes }: Outage): number {
+  return Math.max(lostMicros - lostMicrosSince(uptime, startMicros, [nodes]), 0);
+}
+
+/** Adds the missing part of an earlier outage at the end of the record. Adding it again changes nothing. */
+export function withLateOutage(uptime: Uptime, outage: Outage): Uptime {
+  const { endMicros, outages } = uptime;
+  const lostMicros = Math.min(missingMicros(uptime, outage), endMicros - outage.startMicros);
+  if (lostMicros <= 0) return uptime;
+  const all = [
+    ...outages,
+    { startMicros: endMicros, endMicros, lostMicros, nodes: joined(outage.nodes, outage.nodes) },
+  ];
+  return { endMicros, outages: all.length > outagesMax ? shortened(all, endMicros + 1) : all };
 }
 
 export function lacksMajority(placement: readonly string[], down: readonly string[]): boolean {

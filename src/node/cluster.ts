@@ -104,6 +104,7 @@ function catalogueCluster({ current, logs, node, membership }: Replicating): Cat
   return {
     isLed: () => current.serving?.readiness.leaderlessMs === 0,
     isUp: (peer) => peer === node || membership.isAlive(peer),
+    nodes: () => membership.members().map(({ id }) => id),
     isOlder: (peer) => membership.supportsLevel(peer, "level_3") === false,
     acceptsUptime: () => current.isOnAllNodes("uptime"),
     propose: (change) =>

@@ -31,6 +31,7 @@ const silent: PeerNet = {
 };
 
 const never = () => Promise.reject(new Error("no test asks for it"));
+const outages = { unreportedMicros: () => 0, report: never };
 
 /** A Raft core in which these groups are awake. */
 const coreOf = (groups: ReadonlyMap<number, object>) => ({
@@ -79,6 +80,7 @@ describe("Reconciler", () => {
           meta: { append: never, chooseVoters: never },
           byId: () => undefined,
           delete: never,
+          outages,
           caughtUp: never,
         },
         membership: { members: () => [], onChange: () => () => {} },
@@ -120,6 +122,7 @@ describe("a replica of a stream that was moved away", () => {
         meta: { append: never, chooseVoters: never },
         delete: never,
         reconcile: async () => {},
+        outages,
         caughtUp: never,
         byId: (id) => ({ log: { leave: async () => void left.push(id), discard: async () => {} } }) as never,
       },
@@ -179,6 +182,7 @@ test("rounds skip an idle group that is in place, until it is stepped or moved",
       meta: { append: never, chooseVoters: never },
       delete: never,
       reconcile: async () => {},
+      outages,
       caughtUp: never,
       byId: () => undefined,
     },
@@ -250,6 +254,7 @@ test("a replica becomes the sole voter only after the catalogue has caught up, b
       delete: never,
       reconcile: async () => {},
       byId: (id) => ({ log: { forceSoleVoter: async () => void forced.push(id), discard: async () => {} } }) as never,
+      outages,
       caughtUp: async () => {},
     },
     membership: { members: () => [], onChange: () => () => {} },
@@ -295,6 +300,7 @@ describe("a replica of the catalogue without a leader", () => {
         delete: never,
         reconcile: async () => {},
         byId: () => undefined,
+        outages,
         caughtUp: never,
       },
       membership: { members: () => members, onChange: () => () => {} },
@@ -348,6 +354,7 @@ describe("a stream whose only copy is on c, which was removed", () => {
         delete: never,
         reconcile: async () => {},
         byId: () => undefined,
+        outages,
         caughtUp: never,
       },
       membership: { members: () => members, onChange: () => () => {} },
@@ -400,6 +407,7 @@ test("a restored stream is placed by a leader of the catalogue that doesn't have
       delete: never,
       reconcile: async () => {},
       byId: () => undefined,
+      outages,
       caughtUp: never,
     },
     membership: { members: () => members, onChange: () => () => {} },
@@ -460,6 +468,7 @@ describe("the pace of the reconciler", () => {
           duringRound(clock);
         },
         byId: () => undefined,
+        outages,
         caughtUp: never,
       },
       membership: { members: () => members, onChange: () => () => {} },
@@ -521,6 +530,7 @@ describe("leadership goes to the preferred leader", () => {
         delete: never,
         reconcile: async () => {},
         byId: () => undefined,
+        outages,
         caughtUp: never,
       },
       membership: { members: () => members, onChange: () => () => {} },
@@ -571,6 +581,7 @@ test("a stream of a former standalone node gets its other replicas, though anoth
       catalogue: catalogueOf([{ id: 7, nodes: [], creation, createdMicros: 0, isDeleting: false }]),
       delete: never,
       byId: () => undefined,
+      outages,
       caughtUp: async () => {},
       reconcile: async () => {},
       meta: {
@@ -625,6 +636,7 @@ test("deletions that can't finish don't block other steps, and each is tried", a
         tried.add(id);
         return new Promise((_, reject) => void clock.after(5_000, () => reject(new NotLeaderError(id ?? 0, null))));
       },
+      outages,
       caughtUp: never,
     },
     membership: { members: () => members, onChange: () => () => {} },
@@ -673,6 +685,7 @@ test("a node without seeds logs the addresses of its peers once, as soon as its 
       delete: never,
       reconcile: async () => {},
       byId: () => undefined,
+      outages,
       caughtUp: never,
     },
     membership: { members: () => members as never, onChange: () => () => {} },

@@ -25,6 +25,7 @@ import type { RaftDriver } from "../replica/raft-driver.ts";
 import type { ReplicaGroup } from "../replica/replica-group.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup } from "../stream/meta-log.ts";
+import type { Outages } from "../stream/outages.ts";
 import { barredNodes, type StoredStream } from "../wire/catalogue.ts";
 import { EvenVotersWarning } from "./even-voters.ts";
 import { GroupViews, type Wanted } from "./group-views.ts";
@@ -37,7 +38,10 @@ import { nodesOf } from "./nodes-of.ts";
 
 export interface ReconcilerOptions extends MetaLeaderOptions {
   readonly driver: RaftDriver;
-  readonly streams: MetaLeaderOptions["streams"] & Pick<LocalStreams, "reconcile" | "byId" | "caughtUp">;
+  readonly streams: MetaLeaderOptions["streams"] &
+    Pick<LocalStreams, "reconcile" | "byId" | "caughtUp"> & {
+      readonly outages: Pick<Outages, "unreportedMicros" | "report">;
+    };
   readonly membership: MemberList;
   readonly votersWanted: number;
   /** Whether the node was started with seeds. */
@@ -184,7 +188,11 @@ export class Reconciler {
     const stored = streams.catalogue.stream(group);
     if (!stored || this.#repeatIfTrimLost(g)) return;
     if (this.#isInPlace(g, stored)) this.#unchecked.delete(group);
-    else if (!this.#recoverIfChosen(g, stored) && !this.#discardIfLost(g, stored)) {
+    else if (
+      !this.#recoverIfChosen(g, stored) &&
+      !this.#discardIfLost(g, stored) &&
+      !this.#reportIfStalled(g, stored)
+    ) {
       this.#reconcile(g, { placement: nodesOf(stored, driver), deleting: stored.isDeleting, alive });
       if (!stored.isDeleting) this.#removeIfMoved(g, stored);
     }
@@ -293,6 +301,15 @@ export class Reconciler {
       const what = `The stream "${creation.name}" has continued without this node: its copy here had records that were given up, and is copied again`;
       logger.warn({ streamId: id, endIndex: log.end }, what);
     });
+    return true;
+  }
+
+  /** If an outage has stopped the move of a stream that this node leads, reports the outage and returns true. */
+  #reportIfStalled(g: Group, { nodes }: StoredStream): boolean {
+    const { outages } = this.#options.streams;
+    const move = { voters: g.log.voters.map(nodeOf), placement: nodes };
+    if (g.role.kind !== "leader" || outages.unreportedMicros(move) === 0) return false;
+    if (this.#busy.size < stepsMax) this.#start(g.group, () => outages.report(move));
     return true;
   }
 

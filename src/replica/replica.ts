@@ -105,6 +105,11 @@ export class Replica implements ReplicaMachine {
     return this.#consensus;
   }
 
+  /** The nodes of the voters. A standalone node has no id, so its logs have none. */
+  get voterNodes(): string[] {
+    return this.#loader.voters.flatMap(({ nodeId }) => nodeId ?? []);
+  }
+
   get storage(): ReplicaStorage {
     return this.#log;
   }

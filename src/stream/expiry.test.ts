@@ -55,7 +55,7 @@ class Leader {
     const renewals = new StreamRenewals({ ...shared, renewAtLeader: undefined });
     this.renewals = renewals;
     const isUp = (node: string) => !this.down.has(node);
-    const cluster = { isUp, isOlder: () => false, acceptsUptime: () => false, propose: append };
+    const cluster = { isUp, nodes: () => [], isOlder: () => false, acceptsUptime: () => false, propose: append };
     const wake = async () => (this.hasCopies ? undefined : Promise.reject(new NotLeaderError(id, null)));
     const leaderChecks = nodes.length > 0 ? new LeaderChecks({ meta, wake, isClosedHere: () => false }) : undefined;
     this.#start = () => {

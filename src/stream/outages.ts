@@ -4,6 +4,7 @@
  *   deletion waits for no write, and works on a full disk.
  * - The catalogue's leader writes its notes to the record. These include its time as a follower, so an election adds only
  *   the time without a leader.
+ * - The leader of a stream that is moving reports the outages of its former voters, before it changes them.
  * - The record begins with the first stream that ages. Until then an idle cluster writes nothing.
  * @module
  */
@@ -16,12 +17,14 @@ import type { Notice } from "../model/notice.ts";
 import {
   lacksMajority,
   lostMicrosSince,
+  missingMicros,
   type Outage,
   type ServedSpan,
   sameNodes,
   type Uptime,
   withSpans,
 } from "../model/uptime.ts";
+import { Absences } from "./absences.ts";
 import type { AgreedClock } from "./agreed-clock.ts";
 import type { MetaLog } from "./meta-log.ts";
 
@@ -41,11 +44,19 @@ export interface OutagesOptions {
 
 export interface OutagesCluster {
   isUp(node: string): boolean;
+  /** The nodes that gossip knows of, up or not. */
+  nodes(): readonly string[];
   /** Whether the node is known to run a version that ignores outages. */
   isOlder(node: string): boolean;
   /** Whether the catalogue's leader would accept a report from another node. */
   acceptsUptime(): boolean;
   propose(change: MetaChange): Promise<unknown>;
+}
+
+/** The nodes of a stream's voters, and those that the catalogue wants. */
+export interface Move {
+  readonly voters: readonly string[];
+  readonly placement: readonly string[];
 }
 
 const checkEveryMs = 250;
@@ -59,6 +70,8 @@ const writePauseShare = 1 / 4;
 const writePauseMaxMs = 60_000;
 /** Limit on the notes that are not in the record. Dropping the oldest can only lengthen an outage. */
 const spansMax = 100;
+/** Nodes notice a failure at different times, so their accounts of one outage may differ by this much. */
+const lateMinMicros = 2e6;
 /** The log and the status ignore shorter outages. */
 const announcedMinMicros = 10e6;
 /** The status shows an outage for as long as it has lasted, up to this time. */
@@ -70,6 +83,7 @@ export class Outages {
   #spans: ServedSpan[] = [];
   /** The last span goes on if the cluster still serves by this time. Undefined if it didn't at the last check. */
   #openUntilMicros: number | undefined;
+  readonly #absences: Absences;
   #isNeeded = false;
   #isWriting = false;
   readonly #startedMs: number;
@@ -82,6 +96,7 @@ export class Outages {
     const { clock, lastActiveMicros: micros } = options;
     this.#options = options;
     this.#startedMs = clock.monotonicMs();
+    this.#absences = new Absences(micros);
     if (micros > 0) this.#spans.push({ startMicros: micros, endMicros: micros, down: [] });
     this.#timer = every(clock, checkEveryMs, () => this.#check());
   }
@@ -104,11 +119,19 @@ export class Outages {
 
   /** The time after `sinceMicros` that has not certainly been usable for a stream on each of these placements. */
   lostMicrosSince(sinceMicros: number, ...placements: (readonly string[])[]): number {
-    // After a freeze, the caller's timer may fire before this object's.
-    const nowMicros = this.#observe() ?? 0;
-    const now = { startMicros: nowMicros, endMicros: nowMicros, down: [] };
-    const uptime = withSpans(this.#recorded, [...this.#spans, now], nowMicros);
+    const uptime = this.#known();
     return uptime ? lostMicrosSince(uptime, sinceMicros, placements) : 0;
+  }
+
+  /** The time that a moving stream has just lost on its voters, and that `lostMicrosSince` lacks. */
+  unreportedMicros(move: Move): number {
+    return this.#unreported(move)?.missingMicros ?? 0;
+  }
+
+  /** Adds `unreportedMicros` to the record. */
+  async report(move: Move): Promise<void> {
+    const late = this.#unreported(move)?.outage;
+    if (late) await this.#options.cluster?.propose({ kind: "served", spans: [...this.#spans], nowMicros: 0, late });
   }
 
   /** Like `lostMicrosSince`, but only the part that every later leader will grant. */
@@ -123,6 +146,25 @@ export class Outages {
 
   get #recorded(): Uptime | undefined {
     return this.#options.meta.catalogue.facts.uptime;
+  }
+
+  /** The record, with this node's notes up to now. */
+  #known(): Uptime | undefined {
+    // After a freeze, the caller's timer may fire before this object's.
+    const nowMicros = this.#observe() ?? 0;
+    const now = { startMicros: nowMicros, endMicros: nowMicros, down: [] };
+    return withSpans(this.#recorded, [...this.#spans, now], nowMicros);
+  }
+
+  #unreported({ voters, placement }: Move): { outage: Outage; missingMicros: number } | undefined {
+    const isInPlace = voters.length === placement.length && voters.every((node) => placement.includes(node));
+    if (isInPlace || !this.#recorded || !this.#options.cluster?.acceptsUptime()) return undefined;
+    const uptime = this.#known();
+    const absence = this.#absences.withoutMajority(voters);
+    if (uptime === undefined || absence === undefined) return undefined;
+    const outage = { ...absence, lostMicros: absence.endMicros - absence.startMicros, nodes: placement };
+    const missing = missingMicros(uptime, outage);
+    return missing >= lateMinMicros ? { outage, missingMicros: missing } : undefined;
   }
 
   #check(): void {
@@ -150,6 +192,13 @@ export class Outages {
     const last = this.#spans.at(-1);
     const endMicros = Math.max(nowMicros, last?.endMicros ?? 0);
     const continued = nowMicros <= openUntilMicros ? last : undefined;
+    const { cluster, meta } = this.#options;
+    const nodes = new Set([...(cluster?.nodes() ?? []), ...meta.catalogue.facts.chosen.removed]);
+    this.#absences.observe(
+      nowMicros,
+      [...nodes].filter((node) => !cluster?.isUp(node)),
+      !continued,
+    );
     const down = this.#downNodes();
     if (continued && sameNodes(continued.down, down)) {
       this.#spans[this.#spans.length - 1] = { ...continued, endMicros };

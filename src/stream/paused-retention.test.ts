@@ -29,7 +29,10 @@ const dayMicros = 86_400e6;
 function keptDays(retentionDays: number, { down = [] as string[], branchDay = 0 }): number {
   const spans = [{ startMicros: 0, endMicros: 3 * dayMicros, down }];
   const uptime = withSpans(undefined, spans) ?? assert.fail();
-  const outages = { lostMicrosSince: (since: number, ...on: string[][]) => lostMicrosSince(uptime, since, on) };
+  const outages = {
+    lostMicrosSince: (since: number, ...on: string[][]) => lostMicrosSince(uptime, since, on),
+    unreportedMicros: () => 0,
+  };
   const stored = { nodes: ["a", "b", "c"], branches: [{ offset: 0, micros: branchDay * dayMicros }] };
   const log = { stored, context: { outages, consumerNodes: () => ["c", "d", "e"] } };
   return new StreamRetention(log as unknown as RetainedLog).keptUntilMicros(0, retentionDays * 86_400) / dayMicros;

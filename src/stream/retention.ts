@@ -36,7 +36,7 @@ export interface RetainedLog {
   readonly context: {
     readonly mayTrimCatalogue: () => boolean;
     readonly time: Pick<AgreedClock, "now">;
-    readonly outages: Pick<Outages, "need" | "lostMicrosSince">;
+    readonly outages: Pick<Outages, "need" | "lostMicrosSince" | "unreportedMicros">;
     readonly consumerNodes: () => readonly string[];
   };
 }
@@ -161,16 +161,19 @@ export class StreamRetention {
 
   /** Until when a record with this append time is kept, unless there is another outage. */
   keptUntilMicros(appendTimeMicros: number, retentionAgeS: number): number {
-    const { stored, context } = this.#log;
+    const { stored, context, replica } = this.#log;
     const ageMicros = retentionAgeS * 1e6;
     // A stream that waits for a repair or a recovery is unusable although its nodes may be up, which no outage records.
     const graceMicros = branchedMicros(stored.branches ?? noBranches) - Math.max(ageMicros - branchGraceMicros, 0);
     const sinceMicros = Math.max(appendTimeMicros, graceMicros);
+    const unreportedMicros = context.outages.unreportedMicros({
+      voters: replica?.voterNodes ?? [],
+      placement: stored.nodes,
+    });
     // Groups and subscriptions stand still without `_consumers`.
+    const lostMicros = context.outages.lostMicrosSince(sinceMicros, stored.nodes, context.consumerNodes());
     // rule outage-adds-no-age: no consumer could have caught up
-    return (
-      sinceMicros + ageMicros + context.outages.lostMicrosSince(sinceMicros, stored.nodes, context.consumerNodes())
-    );
+    return sinceMicros + ageMicros + lostMicros + unreportedMicros;
   }
 
   /** Whether the files have records, all of them are trimmed, and they may be old enough. */

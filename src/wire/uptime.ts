@@ -3,22 +3,25 @@
  * @module
  */
 import type { MessageInitShape } from "@bufbuild/protobuf";
-import type { ServedSpan, Uptime } from "../model/uptime.ts";
+import type { Outage, ServedSpan, Uptime } from "../model/uptime.ts";
 import type {
+  OutageSchema,
   Served,
   ServedSchema,
+  Outage as StoredOutage,
   Uptime as StoredUptime,
   UptimeSchema,
 } from "./gen/tailrace/storage/v1/storage_pb.ts";
 import { fromPosition, toPosition } from "./position.ts";
 
-/** The arguments of `withSpans`. */
+/** The arguments of `withSpans` and `withLateOutage`. */
 export interface ServedReport {
   readonly spans: readonly ServedSpan[];
   readonly nowMicros: number;
+  readonly late?: Outage;
 }
 
-export function toServed({ spans, nowMicros }: ServedReport): MessageInitShape<typeof ServedSchema> {
+export function toServed({ spans, nowMicros, late }: ServedReport): MessageInitShape<typeof ServedSchema> {
   return {
     spans: spans.map(({ startMicros, endMicros, down }) => ({
       startUs: fromPosition(startMicros),
@@ -26,10 +29,11 @@ export function toServed({ spans, nowMicros }: ServedReport): MessageInitShape<t
       downNodeIds: [...down],
     })),
     nowUs: fromPosition(nowMicros),
+    late: late && toOutage(late),
   };
 }
 
-export function fromServed({ spans, nowUs }: Served): ServedReport {
+export function fromServed({ spans, nowUs, late }: Served): ServedReport {
   return {
     spans: spans.map(({ startUs, endUs, downNodeIds }) => ({
       startMicros: toPosition(startUs, "served.spans.start_us"),
@@ -37,29 +41,32 @@ export function fromServed({ spans, nowUs }: Served): ServedReport {
       down: downNodeIds,
     })),
     nowMicros: toPosition(nowUs, "served.now_us"),
+    ...(late && { late: fromOutage(late) }),
   };
 }
 
 export function toUptime({ endMicros, outages }: Uptime): MessageInitShape<typeof UptimeSchema> {
-  return {
-    endUs: fromPosition(endMicros),
-    outages: outages.map((outage) => ({
-      startUs: fromPosition(outage.startMicros),
-      endUs: fromPosition(outage.endMicros),
-      lostUs: fromPosition(outage.lostMicros),
-      nodeIds: [...outage.nodes],
-    })),
-  };
+  return { endUs: fromPosition(endMicros), outages: outages.map(toOutage) };
 }
 
 export function fromUptime({ endUs, outages }: StoredUptime): Uptime {
+  return { endMicros: toPosition(endUs, "uptime.end_us"), outages: outages.map(fromOutage) };
+}
+
+function toOutage(outage: Outage): MessageInitShape<typeof OutageSchema> {
   return {
-    endMicros: toPosition(endUs, "uptime.end_us"),
-    outages: outages.map((outage) => ({
-      startMicros: toPosition(outage.startUs, "uptime.outages.start_us"),
-      endMicros: toPosition(outage.endUs, "uptime.outages.end_us"),
-      lostMicros: toPosition(outage.lostUs, "uptime.outages.lost_us"),
-      nodes: outage.nodeIds,
-    })),
+    startUs: fromPosition(outage.startMicros),
+    endUs: fromPosition(outage.endMicros),
+    lostUs: fromPosition(outage.lostMicros),
+    nodeIds: [...outage.nodes],
+  };
+}
+
+function fromOutage(outage: StoredOutage): Outage {
+  return {
+    startMicros: toPosition(outage.startUs, "outage.start_us"),
+    endMicros: toPosition(outage.endUs, "outage.end_us"),
+    lostMicros: toPosition(outage.lostUs, "outage.lost_us"),
+    nodes: outage.nodeIds,
   };
 }

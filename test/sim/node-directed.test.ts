@@ -949,3 +949,25 @@ directed("the status is never clean after a majority has restarted on empty disk
     assert.notDeepEqual(findingsOf(overview, world.app.nowMicros() / 1000), []);
   }
 });
+
+directed("an outage that stops a stream's move adds no age to its records", { voters: 3 }, async (stage) => {
+  const { app, operator, scene } = stage;
+  const { world } = scene;
+  const settings = { replicationFactor: 1n, retentionAgeS: 40n };
+  await app.client.services.streams.createStream({ name: "s", settings });
+  const holder = await leaderOf(stage);
+  await app.client.stream("s", { codec: text }).append("job");
+  const logStart = async () => (await app.describe("s"))?.logStart;
+
+  await operator.commands.removeVoter(holder.nodeId);
+  const restart = holder.beginOutage();
+  holder.cutPower();
+  await world.sleep(120_000);
+  restart();
+  await world.sleep(20_000);
+
+  assert.notEqual(await leaderOf(stage), holder);
+  assert.equal(await logStart(), 0n);
+  await world.sleep(60_000);
+  assert.equal(await logStart(), 1n);
+});

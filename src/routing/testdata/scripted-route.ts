@@ -206,6 +206,7 @@ export class ScriptedGroup {
       throw new Error("the test does not expect this call");
     };
     const replica: Pick<Replica, keyof Replica> = {
+      voterNodes: [],
       group: this.id,
       status: {
         get leadership() {

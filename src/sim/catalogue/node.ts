@@ -264,6 +264,7 @@ export class CatalogueNode {
         mayTrimCatalogue: () => true,
         isLed: () => nodes.some((node) => node.leads(metaGroup) && this.#reaches(node)),
         isUp: () => true,
+        nodes: () => [],
         isOlder: () => false,
         acceptsUptime: () => true,
         // Only a recovered stream asks, and none has a pause here.

@@ -59,7 +59,13 @@ export default {
   start(app) {
     const other = app.cluster.connect(app.random);
     let count = 0;
-    for (let lane = 0; lane < 4; lane++) app.repeat(500, () => reuse(app, other, `reused/${count++}`));
+    for (let lane = 0; lane < 4; lane++) {
+      app.repeat(500, async () => {
+        const name = `reused/${count++}`;
+        // The smallest simulated journal has room for only a few dozen streams.
+        await reuse(app, other, name).finally(() => app.attempt(() => other.stream(name).delete()));
+      });
+    }
     const erased = new Map<string, number>();
     app.repeat(3_000, async () => {
       const [stream, { catalogueLosses }] = [app.client.stream(`erased/${count++}`), app.ledger];

@@ -119,10 +119,11 @@ export class Cluster implements Site {
   }
 
   optionsOf(machine: Machine): NodeOptions {
-    const { address: host, nodeId, role } = machine;
+    const { address: host, nodeId, role, journalFileBytes } = machine;
     const { bootstrapExpect } = this;
     const options = {
       ...this.#options,
+      ...(journalFileBytes && { log: { ...this.#options.log, journalFileBytes } }),
       dataFolder,
       nodeId,
       listen: { host, port: apiPort },

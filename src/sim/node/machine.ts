@@ -43,6 +43,8 @@ export class Machine {
   /** The id that the node is started with. */
   nodeId: string;
   role: "voter" | "observer" = "voter";
+  /** Set once the operator has enlarged the journal. */
+  journalFileBytes: number | undefined;
   skewMs = 0;
   /** How often its disk was replaced. */
   disks = 0;

@@ -231,6 +231,14 @@ export class Operator {
       await machine.stop();
       return true;
     }
+    const [, cramped] = advice(/^Node (\w+) is degraded.*a larger --journal-file-bytes/) ?? [];
+    if (cramped && cluster.machineOf(cramped).journalFileBytes === undefined) {
+      world.tell(`${cramped} is restarted with a larger journal`);
+      const machine = cluster.machineOf(cramped);
+      machine.journalFileBytes = 1 << 20;
+      await machine.stop();
+      return true;
+    }
     const [, surplus] = advice(/still voters: .*\. Run "tailrace cluster remove (\w+)"/) ?? [];
     if (surplus) await commands.removeVoter(surplus);
     if (commands.isArchiveIdLost && advice(/the archive of another cluster/)) {

@@ -18,8 +18,9 @@ import { hasOtherVoters } from "../wire/own-log.ts";
 import type { NodeContext } from "./context.ts";
 
 export const corruptJournalAdvice =
-  "The node serves the batches that it can verify, but would not start after a crash. " +
-  'Run "tailrace backup" now. Then stop the node, and run "tailrace repair" on its data folder';
+  "The node serves the batches that it can verify, but may not start again. " +
+  'Run "tailrace backup" now. Then, even if that fails, stop the node, and run "tailrace repair" on its data folder. ' +
+  "Let each repaired node catch up before you stop the next";
 
 const snapshotFull =
   "it can't store more streams, because its journal files are too small. Delete streams, or restart it with a larger " +

@@ -91,6 +91,7 @@ export function planLines(plan: RepairPlan): string[] {
     lines.push(`${describeStream(checked, group)}: ${offsets} ${outcome}`);
   }
   for (const log of logs.filter(isChanged)) lines.push(logLine(plan, log));
+  if (logs.some(dropsIntactRecords)) lines.push(saveIntactRecords);
   for (const group of startingEmpty(plan))
     lines.push(
       `${describeStream(checked, group)}: will be empty when the node starts${plan.observers.length > 0 ? ", unless an observer has it" : ""}`,
@@ -160,6 +161,14 @@ export function renameLines({ misplaced }: RepairPlan): string[] {
     ...(isNameTaken ? [`move ${rightFile} to quarantine: another file holds this segment`] : []),
     `rename ${file} to ${rightFile}`,
   ]);
+}
+
+const saveIntactRecords =
+  "intact records after the corruption: unless another node has them, save them before the repair. A standalone node serves them " +
+  'with "tailrace read STREAM --from OFFSET". From any stopped folder, "tailrace inspect DIR --stream STREAM --batch N --json" prints one batch';
+
+function dropsIntactRecords({ log, validLostBatches, outcome }: LogPlan): boolean {
+  return validLostBatches > 0 && log.known.group !== metaGroup && outcome !== "refilled" && outcome !== "quarantined";
 }
 
 const refilled =

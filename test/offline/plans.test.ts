@@ -4,7 +4,7 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
 import { run, runOk } from "../support/backups.ts";
-import { copied, fingerprint, flip, place, segmentsOf, stoppedFolder } from "./folders.ts";
+import { batchesIn, copied, fingerprint, flip, place, segmentsOf, stoppedFolder, valueBytes } from "./folders.ts";
 
 test("a repair is bound to its plan's folder, flags and losses", { timeout: 120_000 }, async () => {
   const { data, large } = await stoppedFolder("SIGTERM");
@@ -55,4 +55,13 @@ test("verify announces the loss that the repair has", { timeout: 120_000 }, asyn
   const announced = await lossIn("verify", /lost from stream "large" .*?: (.*)/);
   assert.equal(announced, await lossIn("repair", /"large".*; lost: (.*?);/));
   assert.match(announced ?? "", /offsets 1 to \d+/);
+});
+
+test("the preview says how to save the intact records after the corruption", { timeout: 120_000 }, async () => {
+  const { data, large } = await stoppedFolder("SIGTERM");
+  flip(data, segmentsOf(data, large)[0] ?? assert.fail(), 400_000);
+  assert.match((await run("", ["repair", data])).stdout, /save them before the repair.*"tailrace inspect DIR --stream/);
+  const batch = batchesIn(data, segmentsOf(data, large)[1] ?? assert.fail()).at(-1) ?? assert.fail();
+  const saved = await runOk("", ["inspect", data, "--stream", "large", "--batch", `${batch.index}`, "--json"]);
+  assert.ok(saved.length > valueBytes);
 });

@@ -60,7 +60,7 @@ const startOrRepair = (nodes: string) => `Start ${nodes} with the same data, and
 const orRecover = (nodes: string) =>
   `Only if the disks are permanently lost, run "tailrace cluster recover ${nodes}" to see what is lost`;
 const earlierDisk = (node: string, named: string) =>
-  `If ${node} just joined, check again in a minute. Otherwise, go back to those disks, and keep the current ones too. ` +
+  `If ${node} just joined, check again in a minute. Otherwise, go back to those disks, and keep the current ones too. A repaired journal counts as a lost disk. ` +
   `${orRecover(named)}. Leave ${node} running: it then keeps the copies on the current disks`;
 const metaWithout = (...replacedVoters: string[]) => ({
   leader: "",

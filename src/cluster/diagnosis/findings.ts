@@ -295,7 +295,7 @@ function leaderless(overview: Overview): Finding[] {
     {
       nodes: replaced,
       why: `A majority of ${their} copies needs earlier disks of`,
-      todo: `If ${listed(replaced)} just joined, check again in a minute. Otherwise, go back to those disks, and keep the current ones too`,
+      todo: `If ${listed(replaced)} just joined, check again in a minute. Otherwise, go back to those disks, and keep the current ones too. A repaired journal counts as a lost disk`,
     },
   ].filter(({ nodes }) => nodes.length > 0);
   if (causes.length > 0) {

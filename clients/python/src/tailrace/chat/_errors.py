@@ -57,3 +57,8 @@ def chat_error_of(cause: Exception) -> ChatError:
         case UnavailableError() | LimitError():
             return ChatError("unavailable")
     return ChatError("failed")
+
+
+def too_large(chat_max_bytes: int) -> ChatError:
+    limit = f"{chat_max_bytes / 2**20:.3g} MiB"
+    return ChatError("tooLarge", f"This message doesn't fit: a chat holds {limit}. Send less, or start a new chat.")

@@ -1,11 +1,6 @@
-"""The route that starts and stops answers, and reads a store for the page.
-
-- Of several equal requests, exactly one calls the model: the one whose append was acknowledged.
-- A request that is repeated or rejected stops nothing, and stores nothing.
-"""
+"""The route that starts and stops answers, and reads a store for the page."""
 
 import asyncio
-import contextlib
 import json
 import re
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable
@@ -17,13 +12,12 @@ from starlette.responses import PlainTextResponse, Response, StreamingResponse
 
 from .._errors import Json
 from ._answer import AnswerWriter
-from ._calls import is_call
 from ._chat import Chat, discard, logged, logger
 from ._chats import Chats
-from ._errors import BadRequestError, ChatError, chat_error_of
+from ._errors import BadRequestError, ChatError, chat_error_of, too_large
 from ._records import ChatKey, store_errors
 from ._request import TurnRequest
-from ._state import State, StoredTurn, title_of
+from ._turn import add_turn, clean_up, prompt_of
 from ._values import dumps, present
 
 _KEEP_ALIVE_S = 5
@@ -105,7 +99,7 @@ async def _body_of(request: Request, chat_max_bytes: int, hold: Callable[[int], 
             data += chunk
             # A body with the whole history of a full chat still gets its proper error.
             if len(data) > chat_max_bytes + _BODY_EXTRA_BYTES:
-                raise _too_large(chat_max_bytes)
+                raise too_large(chat_max_bytes)
             hold(len(data))
         body = json.loads(data)
         _check_storable(body, _BODY_MAX_DEPTH)
@@ -178,11 +172,11 @@ async def _ask(chat: Chat, body: Json, key: str | None, answer: Answer, respond:
         raise ChatError("failed", "This page is from version 0.3. Reload it.")
     request, writer = TurnRequest(body, key), AnswerWriter(chat)
     try:
-        stored, messages = await chat.change(lambda state: _add_turn(chat, state, request, writer))
+        stored, messages = await chat.change(lambda state: add_turn(chat, state, request, writer))
     except BaseException as error:
         writer.release()
         if isinstance(error, Exception):
-            chat.backend.client._nodes.spawn(_clean_up(chat, writer, chat_error_of(error)))
+            chat.backend.client._nodes.spawn(clean_up(chat, writer, chat_error_of(error)))
         raise
     respond(_events(present({"answerId": stored.answer_id, "tab": stored.tab, "store": bool(chat.backend.store)})))
     waking = chat.backend.client._nodes.spawn(chat.wake())
@@ -191,7 +185,7 @@ async def _ask(chat: Chat, body: Json, key: str | None, answer: Answer, respond:
         return await discard(writer.stream) if writer.is_created else None
 
     async def chunks() -> AsyncIterator[Any]:
-        given = answer(Turn(chat.key.id, _prompt_of(messages), request.continues or writer.answer_id, body))
+        given = answer(Turn(chat.key.id, prompt_of(messages), request.continues or writer.answer_id, body))
         source = await given if isinstance(given, Awaitable) else given
         try:
             async for chunk in source:
@@ -209,56 +203,6 @@ async def _ask(chat: Chat, body: Json, key: str | None, answer: Answer, respond:
         async with logged(f"move the answer of {chat.stream.name}"):
             if not await chat.move_answer():
                 await discard(writer.stream)
-
-
-async def _add_turn(
-    chat: Chat, known: State, request: TurnRequest, writer: AnswerWriter
-) -> tuple[StoredTurn, tuple[Json, ...] | None] | None:
-    """Returns the turn, with the model's messages if this request has stored it. None means to try again."""
-    if repeated := request.repeated_in(known):
-        return repeated, None
-    previous, is_running = await chat.last_answer(known)
-    state = known.after(previous) if previous and known.has_history else known
-    entry = chat.entry("turn", writer.answer_id, state.title) | present({"hash": request.hash, "tab": request.tab})
-    entry |= request.change_of(state)
-    if chat.log.size + len(dumps(entry).encode()) > chat.backend.chat_max_bytes:
-        raise _too_large(chat.backend.chat_max_bytes)
-    if previous and is_running:
-        await chat.stop(previous["answerId"])
-        return None
-    if previous and known.has_history:
-        if await chat.append(previous):
-            await discard(chat.answer(previous["answerId"]))
-        return None
-    after = state.after(entry)
-    # A title that the user has not chosen follows an edit of the first question.
-    if state.title == title_of(state.messages):
-        entry["title"] = title_of(after.messages)
-    # The answer exists before a page can learn of it, so the writer timeout covers a crash at any later point.
-    await writer.create()
-    return (after.turns[-1], after.messages) if await chat.append(entry) else None
-
-
-async def _clean_up(chat: Chat, writer: AnswerWriter, error: ChatError) -> None:
-    async with logged(f"clean up {writer.stream.name}"):
-        if writer.is_created:
-            # The turn may be stored although its append has failed. A retry then finds a failed answer.
-            await (writer.stream.close("failed") if error.reason == "unavailable" else writer.stream.delete())
-    if error.reason == "quota":
-        # The streams that dead backends have left may be what fills the quota.
-        with contextlib.suppress(Exception):
-            await chat.move_answer()
-
-
-def _prompt_of(messages: tuple[Json, ...]) -> list[Json]:
-    """A copy without what would fail each later turn: unpaired surrogates, and calls whose input was cut off."""
-    text = json.dumps(messages, ensure_ascii=False)
-    copies: list[Json] = json.loads(text.encode("utf-16", "surrogatepass").decode("utf-16", "replace"))
-    for message in copies:
-        message["parts"] = [
-            one for one in message["parts"] if not is_call(one) or one.get("state") != "input-streaming"
-        ]
-    return copies
 
 
 def _events(accepted: Json | None) -> Response:
@@ -285,8 +229,3 @@ def _response_to(error: ChatError) -> Response:
 
 def _json(value: Json, status: int = 200) -> Response:
     return Response(dumps(value), status, media_type="application/json")
-
-
-def _too_large(chat_max_bytes: int) -> ChatError:
-    limit = f"{chat_max_bytes / 2**20:.3g} MiB"
-    return ChatError("tooLarge", f"This message doesn't fit: a chat holds {limit}. Send less, or start a new chat.")

@@ -10,11 +10,10 @@ import { type AddedTurn, addTurn } from "./add-turn.ts";
 import { busy, Holding } from "./admission.ts";
 import { AnswerWriter, type Chunks, type WriterOptions } from "./answer-writer.ts";
 import { type ChatErrorReason, InvalidRequest, toChatError, tooLarge } from "./chat-error.ts";
-import { chatName } from "./names.ts";
 import { turnRequestOf } from "./next-turn.ts";
 import { answerIdHeader, errorForOldPage, historyRequired } from "./old-format.ts";
-import { type Accepted, type Body, problemOf, type RecordPage } from "./request.ts";
-import { throwStoreError } from "./store.ts";
+import { type Accepted, type Body, problemOf } from "./request.ts";
+import { readStore } from "./store-requests.ts";
 import { type ChatOptions, defaultChatMaxBytes, StoredChat } from "./stored-chat.ts";
 import { copyOf } from "./values.ts";
 
@@ -47,8 +46,6 @@ export interface HandleChatOptions<Message extends UIMessage = UIMessage> extend
 const keepAliveIntervalMs = 5_000;
 /** A body with the whole history of a full chat still gets its proper error. */
 const bodyExtraBytes = 1 << 20;
-/** With one more record, a page stays below the 4.5 MB that Vercel allows for a response. */
-const pageMinLength = 1 << 20;
 /** Transient data doesn't move, so tabs get this long to read it. */
 const transientKeptMs = 2_000;
 
@@ -77,7 +74,7 @@ export async function handleChat<Message extends UIMessage = UIMessage>(
     isOldPage = key !== undefined && body.chatIntent === undefined;
     const chat = new StoredChat({ ...options, chatId: body.id });
     if (body.stopAnswer !== undefined) return await stop(chat, body.stopAnswer, options);
-    if (body.readChat || body.listChats) return Response.json(await readStore(chat, body));
+    if (body.readChat !== undefined || body.listChats !== undefined) return Response.json(await readStore(chat, body));
     return await ask(chat, { body, key, isOldPage }, options);
   } catch (cause) {
     if (cause instanceof InvalidRequest) return new Response(cause.message, { status: cause.status });
@@ -108,35 +105,6 @@ async function stop(chat: StoredChat, answerId: string, options: Pick<HandleChat
   const moving = Promise.resolve(options.history !== false && chat.moveAnswer().catch(chat.onError));
   options.waitUntil?.(moving);
   return openUntil(moving.then(() => undefined));
-}
-
-async function readStore(chat: StoredChat, { readChat, listChats }: Body): Promise<object> {
-  const { tailrace, store, prefix } = chat.options;
-  if (store === undefined) return { store: false };
-  if (listChats) {
-    return await store.list(prefix, { limit: listChats.limit, pageToken: listChats.pageToken }).catch((error) => {
-      throw error instanceof RangeError ? new InvalidRequest(error.message) : throwStoreError(error);
-    });
-  }
-  const readPage = () =>
-    chat.admitted(async (hold): Promise<RecordPage> => {
-      const records: RecordPage["records"] = [];
-      let length = 0;
-      for await (const record of chat.records.read(readChat?.after)) {
-        records.push(record);
-        if (record !== "restart") length += record.text.length;
-        if (length >= pageMinLength) break;
-        await hold(length);
-      }
-      return { records, more: length >= pageMinLength };
-    });
-  const page = await readPage();
-  const isFromStart = readChat?.after === undefined || page.records[0] === "restart";
-  const hasEntry = () => page.records.some((each) => each !== "restart" && JSON.parse(each.text).type !== "piece");
-  if (!isFromStart || hasEntry() || !(await tailrace.stream(chatName(chat.options)).describe())) return page;
-  // The chat is still in the cluster. Reading its log moves it.
-  await chat.withLog(async () => true);
-  return await readPage();
 }
 
 async function ask<Message extends UIMessage>(

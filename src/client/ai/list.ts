@@ -9,6 +9,7 @@ import type { PageClient } from "../page-client.ts";
 import type { StreamReadOptions } from "../read/stream-read.ts";
 import { headerIn } from "./entries.ts";
 import { answerName, chatsPrefix } from "./names.ts";
+import type { Route } from "./route.ts";
 
 export interface ListedChat {
   readonly id: string;
@@ -33,7 +34,24 @@ const readsAtOnceMax = 20;
 /** A chat that is empty for longer was left by a dead backend. Reading it would keep it from expiring. */
 const emptyMaxMs = 60_000;
 
-export async function listChats(tailrace: PageClient, prefix: string, options: ChatListOptions): Promise<ChatList> {
+/** The field `listChats` of a request. */
+export interface ListQuery {
+  readonly limit: number;
+  readonly pageToken?: string | undefined;
+}
+
+export async function listChats(
+  { tailrace, prefix, route }: { readonly tailrace: PageClient; readonly prefix: string; readonly route: Route },
+  { limit = 20, ...options }: ChatListOptions,
+): Promise<ChatList> {
+  const { pageToken, signal } = options;
+  const page = (route.hasStore || route.expectsStore) && (await route.list({ limit, pageToken }, signal));
+  if (!page) return await listStreams(tailrace, prefix, { ...options, limit });
+  const chats = page.chats.map(({ id, title, created }) => ({ id, title, created: new Date(created) }));
+  return { chats, nextPageToken: page.nextPageToken ?? undefined };
+}
+
+async function listStreams(tailrace: PageClient, prefix: string, options: ChatListOptions): Promise<ChatList> {
   const { limit, pageToken, signal, renew = true } = options;
   const page = await tailrace.list(chatsPrefix(prefix), { order: "newest", limit, pageToken, signal, previewBytes });
   const headerOf = (bytes: Uint8Array | undefined) => bytes && headerIn(new TextDecoder().decode(bytes));

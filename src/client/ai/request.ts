@@ -4,6 +4,7 @@
  */
 import type { UIMessage } from "ai";
 import type { ChatRecord } from "./chat-log.ts";
+import type { ListQuery } from "./list.ts";
 import { isObject } from "./values.ts";
 
 /** The change that a tab requests, independent of the body's messages. */
@@ -33,7 +34,7 @@ export interface Body extends Record<string, unknown> {
   /** The id of the answer to stop. */
   readonly stopAnswer?: string;
   readonly readChat?: { readonly after?: string | undefined };
-  readonly listChats?: { readonly limit: number; readonly pageToken?: string | undefined };
+  readonly listChats?: ListQuery;
 }
 
 /** The first event of a turn's response. */
@@ -50,7 +51,6 @@ export interface RecordPage {
   readonly more: boolean;
 }
 
-export const listedChatsMax = 1_000;
 const tabMaxLength = 64;
 
 export function intentOf(
@@ -78,17 +78,7 @@ export function problemOf(body: unknown): string | undefined {
   const { id, message, messages, chatIntent = {}, stopAnswer, readChat, listChats } = Object(body);
   if (typeof id !== "string") return "The body must be JSON with the chat's id";
   if (stopAnswer !== undefined) return isText(stopAnswer) ? undefined : "stopAnswer must be an answer's id";
-  if (readChat !== undefined) {
-    const { after = "0@" } = Object(readChat);
-    return isObject(readChat) && isText(after) && /^\d{1,9}@/.test(after) ? undefined : "readChat has a bad position";
-  }
-  if (listChats !== undefined) {
-    const { limit, pageToken } = Object(listChats);
-    const isValid = Number.isInteger(limit) && limit >= 1 && limit <= listedChatsMax && isText(pageToken);
-    return isValid
-      ? undefined
-      : `listChats needs a limit from 1 to ${listedChatsMax}, and its pageToken must be a text`;
-  }
+  if (readChat !== undefined || listChats !== undefined) return undefined;
   const { seen, after, continues, tab = "", count = 0 } = Object(chatIntent);
   const hasIds = [seen ?? "", after ?? "", continues, tab].every(isText) && tab.length <= tabMaxLength;
   if (!isObject(chatIntent) || !hasIds || !Number.isInteger(count)) return "chatIntent is malformed";
@@ -96,7 +86,7 @@ export function problemOf(body: unknown): string | undefined {
   return Array.isArray(sent) && sent.every(isMessage) ? undefined : "The body needs message or messages, with parts";
 }
 
-function isText(value: unknown): boolean {
+export function isText(value: unknown): boolean {
   return value === undefined || typeof value === "string";
 }
 

@@ -7,7 +7,7 @@ import { type ChatTransport, DefaultChatTransport, type HttpChatTransportInitOpt
 import { backoffMs, either, pause } from "../common/retry.ts";
 import { ChatError, isChatErrorReason } from "./chat-error.ts";
 import type { ChatRecord } from "./chat-log.ts";
-import type { ChatList, ChatListOptions } from "./list.ts";
+import type { ChatList, ListQuery } from "./list.ts";
 import { answerIdHeader, historyRequired } from "./old-format.ts";
 import { type Accepted, type Body, type Intent, lastStepOf, type RecordPage } from "./request.ts";
 
@@ -98,15 +98,9 @@ export class Route {
     }
   }
 
-  async list({
-    limit,
-    pageToken,
-    signal,
-  }: ChatListOptions & { readonly limit: number }): Promise<ChatList | undefined> {
-    const page = await this.#query<ChatList>({ chatId: "" }, { listChats: { limit, pageToken } }, signal);
-    if (page === undefined) return undefined;
-    const chats = page.chats.map(({ id, title, created }) => ({ id, title, created: new Date(created) }));
-    return { chats, nextPageToken: page.nextPageToken ?? undefined };
+  /** Undefined if the backend has no store. Times are still texts. */
+  list(listChats: ListQuery, signal: AbortSignal | undefined): Promise<ChatList | undefined> {
+    return this.#query({ chatId: "" }, { listChats }, signal);
   }
 
   /** Undefined if the backend has no store. */

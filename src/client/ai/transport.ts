@@ -83,10 +83,8 @@ export class TailraceChatTransport<Message extends UIMessage = UIMessage> implem
   }
 
   /** The user's chats, newest first: 20 by default. @throws {RequestError}, or a `ChatError` with a store. */
-  async list({ limit = 20, ...options }: ChatListOptions = {}): Promise<ChatList> {
-    const { tailrace, prefix, route } = this.#context;
-    const stored = (route.hasStore || route.expectsStore) && (await route.list({ ...options, limit }));
-    return stored || (await listChats(tailrace, prefix, { ...options, limit }));
+  list(options: ChatListOptions = {}): Promise<ChatList> {
+    return listChats(this.#context, options);
   }
 
   #tabOf(chatId: string): Tab {

@@ -15,16 +15,15 @@ from ._answer import AnswerWriter
 from ._chat import Chat, discard, logged, logger
 from ._chats import Chats
 from ._errors import BadRequestError, ChatError, chat_error_of, too_large
-from ._records import ChatKey, store_errors
+from ._records import ChatKey
 from ._request import TurnRequest
+from ._store_requests import read_store
 from ._turn import add_turn, clean_up, prompt_of
 from ._values import dumps, present
 
 _KEEP_ALIVE_S = 5
 _BODY_EXTRA_BYTES = 1 << 20
 _BODY_MAX_DEPTH = 100
-_PAGE_MIN_LENGTH = 1 << 20
-_LISTED_CHATS_MAX = 1_000
 _TRANSIENT_KEPT_S = 2
 """Transient data doesn't move, so tabs get this long to read it."""
 _EVENT_HEADERS = {"cache-control": "no-store, no-transform", "x-accel-buffering": "no"}
@@ -78,7 +77,7 @@ async def _serve(
             if "stopAnswer" in body:
                 await _stop(chat, body["stopAnswer"], response.set_result)
             elif "readChat" in body or "listChats" in body:
-                response.set_result(_json(await _read_store(chat, body)))
+                response.set_result(_json(await read_store(chat, body)))
             else:
                 await _ask(chat, body, request.headers.get("idempotency-key"), answer, response.set_result)
     except Exception as cause:
@@ -126,45 +125,6 @@ async def _stop(chat: Chat, answer_id: Any, respond: _Respond) -> None:
     # The answer's writer may be dead.
     async with logged(f"move the answer of {chat.stream.name}"):
         await chat.move_answer()
-
-
-async def _read_store(chat: Chat, body: Json) -> Json:
-    store = chat.backend.store
-    if store is None:
-        return {"store": False}
-    match body:
-        case {"readChat": dict(read)} if re.match(r"\d{1,9}@", str(read.get("after", "0@")), re.ASCII):
-            page = await _page_after(chat, read.get("after"))
-            is_from_start = "after" not in read or page["records"][:1] == ["restart"]
-            has_entry = any(
-                json.loads(one["text"]).get("type") != "piece" for one in page["records"] if one != "restart"
-            )
-            if not is_from_start or has_entry or not await chat.stream.describe():
-                return page
-            # The chat is still in the cluster. Reading its log moves it.
-            await chat.change(chat.with_last_answer)
-            return await _page_after(chat, read.get("after"))
-        case {"listChats": {"limit": int(limit)} as query} if 1 <= limit <= _LISTED_CHATS_MAX:
-            with store_errors():
-                try:
-                    listed, token = await store.list(chat.key.owner, limit, str(query.get("pageToken") or "") or None)
-                except ValueError as error:
-                    raise BadRequestError(str(error)) from error
-            chats = [one._asdict() | {"created": one.created.isoformat()} for one in listed]
-            return present({"chats": chats, "nextPageToken": token})
-    raise BadRequestError(f"readChat has a bad position, or listChats has no limit from 1 to {_LISTED_CHATS_MAX}")
-
-
-async def _page_after(chat: Chat, after: str | None) -> Json:
-    records: list[Json | str] = []
-    length = 0
-    async with chat.backend.admission.turn(chat.stream.name):
-        async for record in chat.log.records.read(after):
-            records.append(record._asdict() if record else "restart")
-            length += len(record.text) if record else 0
-            if length >= _PAGE_MIN_LENGTH:
-                break
-    return {"records": records, "more": length >= _PAGE_MIN_LENGTH}
 
 
 async def _ask(chat: Chat, body: Json, key: str | None, answer: Answer, respond: _Respond) -> None:

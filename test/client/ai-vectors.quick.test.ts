@@ -40,7 +40,8 @@ for (const { name, chat, body, turn, status } of vectors.requests) {
   test(`request: ${name}`, async () => {
     const { state } = await readLog(emptyLog, stored(vectors.chats[chat]));
     const request = await turnRequestOf(body, undefined);
-    const decide = () => changeOf(state, request, { isTrusted: false, isTrimmed: false, seed: [] });
+    const isNew = state.turns.length === 0;
+    const decide = () => changeOf(state, request, { isTrusted: false, isTrimmed: false, isNew, seed: [] });
     if (status) assert.throws(decide, { status });
     else assert.deepEqual(asJson(decide()), turn);
   });

@@ -69,7 +69,7 @@ export function addTurn(chat: StoredChat, request: TurnRequest, options: TurnOpt
   const add = async (log: ChatLog) => {
     const { state, isRunning } = await chat.withLastAnswer(log.state);
     const isNew = state.turns.length === 0 || lacksHistory(state);
-    const context = { isTrusted: !seed, isTrimmed: log.isTrimmed, seed: isNew && seed ? await seed() : [] };
+    const context = { isTrusted: !seed, isTrimmed: log.isTrimmed, isNew, seed: isNew && seed ? await seed() : [] };
     const change = changeOf(state, request, context);
     const turn: Entry = { chatId, answerId, title: state.title, type: "turn", hash, tab, ...change };
     checkSize(log, turn);

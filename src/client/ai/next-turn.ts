@@ -8,7 +8,6 @@ import { hashOf } from "../common/adapters.ts";
 import { ChatError, InvalidRequest } from "./chat-error.ts";
 import type { ChatState, Turn } from "./chat-state.ts";
 import type { Change } from "./entries.ts";
-import { lacksHistory } from "./old-format.ts";
 import { type Body, type Intent, intentOf, lastStepOf, messagesIn } from "./request.ts";
 import { approvalsIn, callsOf, resultsFor, withCallsClosed } from "./tool-calls.ts";
 import { isEqual } from "./values.ts";
@@ -24,12 +23,16 @@ export interface TurnRequest extends Intent {
   readonly namesMessage: boolean;
   /** Equal for a request and its retries. */
   readonly hash: string;
+  /** Whether the tab has seen this chat in a store. */
+  readonly expectsStore: boolean;
 }
 
 export interface TurnContext {
   /** Whether the application has neither `seed` nor `store`. */
   readonly isTrusted: boolean;
   readonly isTrimmed: boolean;
+  /** Whether the chat is missing, or its log has no messages. */
+  readonly isNew: boolean;
   /** The first messages of a new chat. */
   readonly seed: readonly UIMessage[];
 }
@@ -57,7 +60,8 @@ export async function turnRequestOf(body: Body, key: string | undefined): Promis
   const hash = (await hashOf(JSON.stringify([occasion, continues, asked, results]))).slice(0, 32);
   // A body with one message can't mean anything but that message.
   const namesMessage = typeof body.messageId === "string" || !hasList;
-  return { seen, after, continues, tab, count, sent, hasList, question, namesMessage, hash };
+  const expectsStore = intent.store === true;
+  return { seen, after, continues, tab, count, sent, hasList, question, namesMessage, hash, expectsStore };
 }
 
 /** The turn that an earlier try of this request has added. */
@@ -71,10 +75,9 @@ export function repeatedTurn({ turns }: ChatState, { seen, hash }: TurnRequest):
  */
 export function changeOf(state: ChatState, request: TurnRequest, context: TurnContext): Change {
   const { sent, hasList, question, continues, count } = request;
-  const { isTrusted } = context;
+  const { isTrusted, isNew } = context;
   if (question && !isTrusted) checkQuestion(question);
   const earlier = question ? sent.slice(0, -1) : sent;
-  const isNew = state.turns.length === 0 || lacksHistory(state);
   const isWhole =
     count === undefined ? isNew || sent[0]?.id === state.messages[0]?.id : hasList && sent.length >= count;
   if (isNew) {
@@ -170,6 +173,20 @@ function rewritten(kept: readonly UIMessage[], sent: readonly UIMessage[], conte
   const first = context.isTrimmed ? sent.findIndex(({ id }) => id === kept[0]?.id) : 0;
   const stored = new Map(kept.map((message) => [message.id, withCallsClosed(message)]));
   const theirs = sent.slice(Math.max(first, 0)).map(withCallsClosed);
-  const history = theirs.map((message) => (isEqual(message, stored.get(message.id)) ? message.id : message));
+  const sentIds = new Set(sent.map(({ id }) => id));
+  // The tab never saw an answer that was stopped before its first chunk. It stays behind its question.
+  const unseenAfter = new Map<string | undefined, string>();
+  for (const [at, message] of kept.entries()) {
+    if (isEmptyAnswer(message) && !sentIds.has(message.id)) unseenAfter.set(kept[at - 1]?.id, message.id);
+  }
+  const history = theirs.flatMap((message) => {
+    const own = isEqual(message, stored.get(message.id)) ? message.id : message;
+    const unseen = unseenAfter.get(message.id);
+    return unseen === undefined ? [own] : [own, unseen];
+  });
   return isEqual(history, [...stored.keys()]) ? undefined : history;
+}
+
+function isEmptyAnswer({ role, parts, metadata }: UIMessage): boolean {
+  return role === "assistant" && parts.length === 0 && Object(metadata).closeReason !== undefined;
 }

@@ -10,11 +10,12 @@ import type { AnswerWriter } from "./answer-writer.ts";
 import { ChatError, tooLarge } from "./chat-error.ts";
 import type { ChatLog } from "./chat-log.ts";
 import { fold, type Turn, unmovedTurn } from "./chat-state.ts";
-import { type Entry, titleOf } from "./entries.ts";
+import { type Change, type Entry, titleOf } from "./entries.ts";
 import { changeOf, repeatedTurn, type TurnRequest } from "./next-turn.ts";
-import { lacksHistory, type OldTurn, oldPageTab, oldTurnOf, turnWithoutHistory } from "./old-format.ts";
+import { type OldTurn, oldPageTab, oldTurnOf, turnWithoutHistory } from "./old-format.ts";
+import { promptOf } from "./prompt.ts";
 import { defaultChatMaxBytes, type StoredChat } from "./stored-chat.ts";
-import { bytesOf } from "./values.ts";
+import { bytesOf, isEqual } from "./values.ts";
 
 export interface TurnOptions {
   readonly writer: AnswerWriter;
@@ -51,13 +52,13 @@ export function addTurn(chat: StoredChat, request: TurnRequest, options: TurnOpt
   const append = async (log: ChatLog, entry: Entry | OldTurn, messages: readonly UIMessage[]) => {
     // The answer exists before a page can learn of it, so the writer timeout covers a crash at any later point.
     await writer.create();
-    return (await chat.append(log, entry, { messages })) && { answerId, tab, asked: messages };
+    return (await chat.append(log, entry, { messages })) && { answerId, tab, asked: promptOf(messages) };
   };
 
   const addWithoutHistory = async (log: ChatLog) => {
-    const { title, old, turns } = log.state;
+    const { title, turns } = log.state;
     const header = { chatId, answerId, title: title || titleOf(sent) };
-    const { entry, messages, usedBy } = turnWithoutHistory(header, sent, continues, old);
+    const { entry, messages, usedBy } = turnWithoutHistory(header, sent, continues, log.old);
     if (usedBy && (isOldPage || usedBy !== turns.at(-1)?.answerId || usedBy === request.seen)) {
       throw new ChatError("stale");
     }
@@ -67,11 +68,13 @@ export function addTurn(chat: StoredChat, request: TurnRequest, options: TurnOpt
   };
 
   const add = async (log: ChatLog) => {
+    if (log.state.turns.length === 0 && request.seen) await chat.checkNotMoved(request.expectsStore);
     const { state, isRunning } = await chat.withLastAnswer(log.state);
-    const isNew = state.turns.length === 0 || lacksHistory(state);
+    const isNew = state.turns.length === 0 || state.history === "elsewhere";
     const context = { isTrusted: !seed, isTrimmed: log.isTrimmed, isNew, seed: isNew && seed ? await seed() : [] };
     const change = changeOf(state, request, context);
-    const turn: Entry = { chatId, answerId, title: state.title, type: "turn", hash, tab, ...change };
+    const regenerates = isRegeneration(state.messages, change) || undefined;
+    const turn: Entry = { chatId, answerId, title: state.title, type: "turn", hash, tab, ...change, regenerates };
     checkSize(log, turn);
     const promptsMaxBytes = promptsPerUserMax * chatMaxBytes;
     if (!prompt.grow(log.bytes, promptsMaxBytes)) {
@@ -79,7 +82,7 @@ export function addTurn(chat: StoredChat, request: TurnRequest, options: TurnOpt
       const message = `The chats that you run at once may have ${limit} together. Try again when one has ended.`;
       throw new ChatError("unavailable", { message });
     }
-    const staysOld = isOldPage && !store && (isNew || state.old !== undefined);
+    const staysOld = isOldPage && !store && (isNew || log.old !== undefined);
     const previous = unmovedTurn(log.state)?.answerId;
     if (previous !== undefined && isRunning) return await chat.stop(previous).then(() => false as const);
     if (previous !== undefined && !staysOld && !isNew) {
@@ -89,7 +92,7 @@ export function addTurn(chat: StoredChat, request: TurnRequest, options: TurnOpt
     const { messages } = await fold(state, [turn]);
     // A title that the user has not chosen follows an edit of the first question.
     const entry = { ...turn, title: state.title === titleOf(state.messages) ? titleOf(messages) : state.title };
-    return await append(log, staysOld ? oldTurnOf(entry, messages, state.old) : entry, messages);
+    return await append(log, staysOld ? oldTurnOf(entry, messages, log.old) : entry, messages);
   };
 
   return chat.withLog<AddedTurn>(async (log) => {
@@ -97,4 +100,11 @@ export function addTurn(chat: StoredChat, request: TurnRequest, options: TurnOpt
     const repeated = named ?? (isOldPage ? undefined : repeatedTurn(log.state, request));
     return repeated ?? (await (hasHistory ? add(log) : addWithoutHistory(log)));
   });
+}
+
+/** Whether the change only drops answers and later turns, and leaves its question as it is. */
+function isRegeneration(messages: readonly UIMessage[], { history, replaces, message }: Change): boolean {
+  const at = history ? -1 : messages.findIndex(({ id }) => id === replaces);
+  if (at === -1 || message === undefined) return at !== -1;
+  return at < messages.length - 1 && isEqual(message, messages[at]);
 }

@@ -4,9 +4,10 @@
  */
 import type { UIMessage } from "ai";
 import { ChatError } from "./chat-error.ts";
-import { type ChatState, emptyChat, fold } from "./chat-state.ts";
+import { type ChatState, emptyChat, fold, type Rewrite, type Turn } from "./chat-state.ts";
 import { type Entry, headerIn } from "./entries.ts";
-import { fieldsForOldReaders, type OldTurn } from "./old-format.ts";
+import { fieldsForOldReaders, type OldChat, OldRecords, type OldTurn, oldPageTab } from "./old-format.ts";
+import { pacer } from "./pace.ts";
 import { join, split } from "./pieces.ts";
 import { bytesOf } from "./values.ts";
 
@@ -45,7 +46,12 @@ export interface ChatLog {
   readonly bytes: number;
   readonly isTrimmed: boolean;
   readonly pieces: ReadonlyMap<string, readonly string[]>;
+  /** Set while all records have the format of version 0.3. */
+  readonly old?: OldChat | undefined;
 }
+
+/** An entry, or a turn in the format of version 0.3. */
+export type StoredEntry = Entry | OldTurn;
 
 export const emptyLog: ChatLog = {
   state: emptyChat,
@@ -66,12 +72,15 @@ export async function readLog(
 ): Promise<ChatLog> {
   let { state, position, bytes, isTrimmed } = known;
   const pieces = new Map(known.pieces);
-  let entries: (Entry | OldTurn)[] = [];
+  const pace = pacer();
+  let entries: (Entry | Rewrite)[] = [];
+  let old = new OldRecords(known.old, state.turns.length > 0);
   for await (const record of records) {
     if (record === "restart") {
       ({ state, position, bytes, isTrimmed } = emptyLog);
       pieces.clear();
       entries = [];
+      old = new OldRecords(undefined, false);
       continue;
     }
     if (!headerIn(record.text)) throw new TypeError(`Cannot read record ${record.position}: it is not from a chat`);
@@ -79,17 +88,18 @@ export async function readLog(
     position = record.position;
     bytes += bytesOf(record.text);
     await onBytes?.(bytes);
-    const entry = join<Entry | OldTurn>(pieces, JSON.parse(record.text));
-    if (entry) entries.push(entry);
+    const entry = join<StoredEntry>(pieces, JSON.parse(record.text));
+    if (entry) entries.push(old.entryOf(entry));
+    await pace();
   }
-  return { state: await fold(state, entries), position, bytes, isTrimmed, pieces };
+  return { state: await fold(state, entries), position, bytes, isTrimmed, pieces, old: old.chat };
 }
 
 /** Returns false if the chat has changed since `log` was read. */
 export async function appendEntry(
   records: ChatRecords,
   log: ChatLog,
-  entry: Entry | OldTurn,
+  entry: StoredEntry,
   { messages, created }: Pick<NewRecord, "messages" | "created">,
 ): Promise<boolean> {
   const { chatId, answerId, title } = entry;
@@ -126,6 +136,16 @@ async function appendRecord(
     if (after === tried) return undefined;
   }
   throw new ChatError("unavailable");
+}
+
+/** Whether the chat whose last record begins with this text has nothing to move: no answer, and no messages for a store. */
+export function hasNothingToMove(start: string, { store }: { readonly store: unknown }): boolean {
+  return store ? start.endsWith('"kept":0,"added":[]}') : !/"added":\s*\[\{"id":\s*"reload"/.test(start);
+}
+
+/** Whether the turn's page reads the answer only from its stream, even after it has moved. */
+export function keepsStream({ tab }: Turn): boolean {
+  return tab === oldPageTab;
 }
 
 export function offsetAfter(position: string | undefined): number {

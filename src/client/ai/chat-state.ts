@@ -3,32 +3,49 @@
  * can share it.
  * @module
  */
-import { createUIMessageStream, type UIMessage, type UIMessageChunk } from "ai";
-import type { Answer, Change, Entry } from "./entries.ts";
-import { applyOldTurn, type OldChat, type OldTurn } from "./old-format.ts";
+import type { UIMessage } from "ai";
+import { messageOf } from "./build-message.ts";
+import { isContent } from "./chunks.ts";
+import type { Answer, Change, Entry, Header } from "./entries.ts";
+import { pacer } from "./pace.ts";
 import { withCallsClosed } from "./tool-calls.ts";
-import { copyOf, isObject } from "./values.ts";
 
-export interface ChatState {
+export interface ChatState extends Keeping {
   readonly title: string;
   readonly messages: readonly UIMessage[];
   /** The messages before the last turn's answer. */
   readonly asked: readonly UIMessage[];
+  /** If the last turn regenerates, and has no answer yet: the messages that its question has replaced. */
+  readonly replaced?: readonly UIMessage[] | undefined;
   readonly turns: readonly Turn[];
-  /** Set while all records have the old format. */
-  readonly old?: OldChat | undefined;
+  readonly old?: undefined;
+}
+
+interface Keeping {
+  /** With `history: false`, the application keeps the messages. */
+  readonly history: "stored" | "elsewhere";
+  /** Otherwise each answer keeps its stream. */
+  readonly movesAnswers: boolean;
 }
 
 export interface Turn extends Pick<Change, "message" | "continues"> {
   readonly answerId: string;
-  /** Absent in the old format. */
+  /** Absent after a rewrite or a seed. */
   readonly hash?: string | undefined;
   readonly tab?: string | undefined;
   /** Absent until the answer has moved into the chat. */
   readonly answer?: Answer | undefined;
 }
 
-export const emptyChat: ChatState = { title: "", messages: [], asked: [], turns: [] };
+/** A turn that computes its own messages. It stands for a record that is no entry, and is never stored. */
+export interface Rewrite extends Header, Keeping, Pick<Change, "continues"> {
+  readonly type: "rewrite";
+  /** Absent if a later rewrite replaces all messages anyway. */
+  messagesAfter?: ((messages: readonly UIMessage[], last: Turn | undefined) => readonly UIMessage[]) | undefined;
+}
+
+const usual: Keeping = { history: "stored", movesAnswers: true };
+export const emptyChat: ChatState = { ...usual, title: "", messages: [], asked: [], turns: [] };
 
 /** The last turn, if its answer is only in its own stream. */
 export function unmovedTurn({ turns }: ChatState): Turn | undefined {
@@ -36,65 +53,102 @@ export function unmovedTurn({ turns }: ChatState): Turn | undefined {
   return turn?.answer ? undefined : turn;
 }
 
-export async function fold(state: ChatState, entries: readonly (Entry | OldTurn)[]): Promise<ChatState> {
+/** Takes time in proportion to the state and the entries, and pauses for the thread's other work. */
+export async function fold(state: ChatState, entries: readonly (Entry | Rewrite)[]): Promise<ChatState> {
   if (entries.length === 0) return state;
-  let { title, asked, old } = state;
+  let { title, asked, replaced, history, movesAnswers } = state;
   const turns = [...state.turns];
   const messages = new Messages(state.messages);
-  const lastTurnAt = entries.findLastIndex(({ type }) => type !== "answer" && type !== "title");
+  const lastTurnAt = entries.findLastIndex(({ type }) => type === "turn" || type === "seed" || type === "rewrite");
   for (const [at, entry] of entries.entries()) {
     const { answerId } = entry;
     const last = turns.at(-1);
     title = entry.title;
-    if (entry.type !== undefined) old = undefined;
-    if (entry.type === undefined) {
-      const next = applyOldTurn({ messages: await messages.get(), old, last }, entry);
-      old = next.old;
-      messages.set(next.messages);
-      turns.push({ answerId, continues: entry.continued?.id });
+    ({ history, movesAnswers } = entry.type === "rewrite" ? entry : usual);
+    if (entry.type === "rewrite") {
+      if (entry.messagesAfter) messages.set(entry.messagesAfter(await messages.get(), last));
+      replaced = undefined;
+      turns.push({ answerId, continues: entry.continues });
     } else if (entry.type === "turn") {
       const { hash, tab, message, continues, results = [] } = entry;
-      if (continues === undefined || entry.history) messages.set(changed(await messages.get(), entry));
+      const dropped = continues === undefined || entry.history ? await messages.change(entry) : undefined;
+      replaced = entry.regenerates ? dropped : undefined;
       if (continues !== undefined) await messages.add(continues, { chunks: results, closeReason: "done" });
       turns.push({ answerId, hash, tab, message, continues });
     } else if (entry.type === "answer") {
       // A trim may have deleted the answer's turn.
       if (last && (last.answerId !== answerId || last.answer)) continue;
-      await messages.add(last?.continues, entry);
+      const hasBegun = entry.closeReason === "done" || entry.chunks.some(isContent);
+      if (replaced && !hasBegun) messages.restore(replaced, last?.message);
+      else await messages.add(last?.continues, entry);
+      replaced = undefined;
       turns.push({ ...turns.pop(), answerId, answer: entry });
     } else if (entry.type === "seed") {
       messages.set(entry.messages);
+      replaced = undefined;
       turns.push({ answerId, answer: { chunks: [], closeReason: "done" } });
     }
-    if (at === lastTurnAt) asked = await messages.get();
+    if (at === lastTurnAt) asked = [...(await messages.get())];
+    await messages.pace();
   }
-  return { title, messages: await messages.get(), asked, turns, old };
+  return { title, messages: await messages.get(), asked, replaced, turns, history, movesAnswers };
 }
 
 /** The chat as it will be when the last turn's answer has moved. */
 export async function withAnswer(state: ChatState, answer: Answer): Promise<ChatState> {
-  const { title, old, turns } = state;
-  const answerId = turns.at(-1)?.answerId ?? "";
-  return { ...(await fold(state, [{ chatId: "", answerId, title, type: "answer", ...answer }])), old };
+  const { title, turns, history, movesAnswers } = state;
+  const { answerId = "", continues } = turns.at(-1) ?? {};
+  // Without a message, nothing would mark the end between two questions.
+  const isUnmarked = answer.chunks.length === 0 && answer.closeReason !== "done" && !continues && movesAnswers;
+  const chunks = isUnmarked ? [{ type: "start", messageId: answerId } as const] : answer.chunks;
+  const entry = { ...answer, chatId: "", answerId, title, type: "answer", chunks } as const;
+  return { ...(await fold(state, [entry])), history, movesAnswers };
 }
 
-function changed(stored: readonly UIMessage[], { history, replaces, message, continues }: Change): UIMessage[] {
-  const byId = new Map(history && stored.map((each) => [each.id, each]));
-  const all = history?.flatMap((each) => (typeof each === "string" ? (byId.get(each) ?? []) : each)) ?? stored;
-  // An unknown message was trimmed, so all others come after it.
-  const end = replaces === undefined ? all.length : all.findIndex(({ id }) => id === replaces);
-  const kept = all.slice(0, Math.max(end, 0)).map((each) => (each.id === continues ? each : withCallsClosed(each)));
-  return message ? [...kept, message] : kept;
-}
-
-/** Collects the steps of one message, and builds it once. The SDK copies the whole message for each build. */
+/** The messages during one fold. A change takes time in proportion to what it adds or drops. */
 class Messages {
-  #messages: readonly UIMessage[];
+  readonly pace = pacer();
+  #list: UIMessage[] = [];
+  /** The place of the first message with each id. */
+  #places = new Map<string, number>();
+  /** The messages before this place have no open call. */
+  #closedEnd = 0;
   #continued: string | undefined;
+  /** The steps of one message are built at once, because the SDK copies the whole message for each build. */
   #steps: Answer[] = [];
 
   constructor(messages: readonly UIMessage[]) {
-    this.#messages = messages;
+    this.set(messages);
+  }
+
+  set(messages: readonly UIMessage[]): void {
+    this.#list = [];
+    this.#places = new Map();
+    this.#closedEnd = 0;
+    this.#steps = [];
+    for (const message of messages) this.#push(message);
+  }
+
+  /** Applies a turn. Returns the messages from `replaces` on. */
+  async change({ history, replaces, message, continues }: Change): Promise<UIMessage[]> {
+    const stored = await this.get();
+    const byId = new Map(history && stored.map((each) => [each.id, each]));
+    if (history) this.set(history.flatMap((each) => (typeof each === "string" ? (byId.get(each) ?? []) : each)));
+    // An unknown message was trimmed, so all others come after it.
+    const dropped = replaces === undefined ? [] : this.#drop(this.#places.get(replaces) ?? 0);
+    const list = this.#list;
+    for (const [at, each] of list.slice(this.#closedEnd).entries()) {
+      if (each.id !== continues) list[this.#closedEnd + at] = withCallsClosed(each);
+    }
+    if (continues === undefined) this.#closedEnd = list.length;
+    if (message) this.#push(message);
+    return dropped;
+  }
+
+  /** Undoes the last `change`. */
+  restore(dropped: readonly UIMessage[], added: UIMessage | undefined): void {
+    if (added) this.#drop(this.#list.length - 1);
+    for (const message of dropped) this.#push(message);
   }
 
   /** Adds a step to a message, or else begins a new message. */
@@ -104,60 +158,27 @@ class Messages {
     this.#steps.push(step);
   }
 
-  set(messages: readonly UIMessage[]): void {
-    this.#messages = messages;
-    this.#steps = [];
-  }
-
+  /** Later changes alter the result. */
   async get(): Promise<readonly UIMessage[]> {
-    if (this.#steps.length === 0) return this.#messages;
-    const messages = [...this.#messages];
-    const at = this.#continued === undefined ? -1 : messages.findLastIndex(({ id }) => id === this.#continued);
-    const message = await messageOf(messages[at], this.#steps);
-    if (message) messages[at === -1 ? messages.length : at] = message;
-    this.set(messages);
-    return messages;
+    const list = this.#list;
+    if (this.#steps.length === 0) return list;
+    const at = this.#continued === undefined ? -1 : list.findLastIndex(({ id }) => id === this.#continued);
+    const message = await messageOf(list[at], this.#steps.splice(0), this.pace);
+    if (message === undefined) return list;
+    const later = at === -1 ? [] : this.#drop(at).slice(1);
+    for (const each of [message, ...later]) this.#push(each);
+    return list;
   }
-}
 
-async function messageOf(first: UIMessage | undefined, steps: readonly Answer[]): Promise<UIMessage | undefined> {
-  const lists = steps.map(({ chunks }) => chunks);
-  const message = await build(first, lists.flat()).catch(async () => {
-    let built = first;
-    for (const chunks of lists) built = await buildValid(built, chunks);
-    return built;
-  });
-  if (message === undefined || !isObject(message.metadata ?? {})) return message;
-  const { closeReason: earlier, ...metadata } = Object(message.metadata);
-  const closeReason = steps.at(-1)?.closeReason;
-  if (closeReason !== "done") return { ...message, metadata: { ...metadata, closeReason } };
-  return earlier ? { ...message, metadata: Object.keys(metadata).length > 0 ? metadata : undefined } : message;
-}
-
-/** Builds up to the first chunk that the SDK rejects, as a tab did. One bad answer must not break a chat for ever. */
-async function buildValid(first: UIMessage | undefined, chunks: Answer["chunks"]): Promise<UIMessage | undefined> {
-  let message = first;
-  for (let valid = 0, invalid = chunks.length + 1, end = chunks.length; end > valid; end = (valid + invalid) >> 1) {
-    const built = await build(first, chunks.slice(0, end)).catch(() => undefined);
-    if (built) [message, valid] = [built, end];
-    else invalid = end;
+  #push(message: UIMessage): void {
+    if (!this.#places.has(message.id)) this.#places.set(message.id, this.#list.length);
+    this.#list.push(message);
   }
-  return message;
-}
 
-/** The SDK builds the message, so that the chunks of newer versions work. `readUIMessageStream` would be quadratic. */
-async function build(first: UIMessage | undefined, chunks: readonly UIMessageChunk[]): Promise<UIMessage | undefined> {
-  if (chunks.length === 0) return first;
-  let message = first;
-  const reader = createUIMessageStream({
-    originalMessages: first ? [first] : [],
-    execute({ writer }) {
-      for (const chunk of chunks) writer.write(copyOf(chunk));
-    },
-    onFinish({ responseMessage }) {
-      message = responseMessage;
-    },
-  }).getReader();
-  while (!(await reader.read()).done);
-  return message;
+  #drop(start: number): UIMessage[] {
+    const dropped = this.#list.splice(start);
+    for (const { id } of dropped) if ((this.#places.get(id) ?? 0) >= start) this.#places.delete(id);
+    this.#closedEnd = Math.min(this.#closedEnd, start);
+    return dropped;
+  }
 }

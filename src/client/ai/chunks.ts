@@ -38,6 +38,11 @@ export function isTransient(chunk: UIMessageChunk): boolean {
   return "transient" in chunk && chunk.transient === true;
 }
 
+/** Whether the chunk has something that a model has produced. */
+export function isContent(chunk: UIMessageChunk): boolean {
+  return Boolean(deltaOf(chunk)) || /^(tool-input-(available|error)|(reasoning-)?file)$/.test(chunk.type);
+}
+
 export function subjectOf(chunk: UIMessageChunk): string {
   if ("toolCallId" in chunk) return `tool ${chunk.toolCallId}`;
   if ("id" in chunk) return `${chunk.type.replace(/^(text|reasoning)-.*/, "$1")} ${chunk.id}`;

@@ -29,6 +29,8 @@ export interface Change {
   /** The id of the first message to drop. */
   readonly replaces?: string | undefined;
   readonly message?: UIMessage | undefined;
+  /** Whether the dropped messages return if the answer ends early, without content. */
+  readonly regenerates?: boolean | undefined;
   /** The id of the message that gets the results, and then the answer. */
   readonly continues?: string | undefined;
   readonly results?: readonly UIMessageChunk[] | undefined;

@@ -8,10 +8,9 @@ import { concurrently } from "../../base/concurrently.ts";
 import type { ListedStream } from "../list.ts";
 import type { PageClient } from "../page-client.ts";
 import { ChatError, InvalidRequest, toChatError, tooLarge } from "./chat-error.ts";
-import { type ChatLog, emptyLog } from "./chat-log.ts";
+import { type ChatLog, emptyLog, hasNothingToMove } from "./chat-log.ts";
 import { headerIn, titleMaxLength, titleOf } from "./entries.ts";
 import { answersPrefix, type ChatPlace, chatName, liveName, placeOf, sharesPrefix } from "./names.ts";
-import { lacksHistory, staysOld } from "./old-format.ts";
 import { throwStoreError } from "./store.ts";
 import { type ChatOptions, defaultChatMaxBytes, StoredChat } from "./stored-chat.ts";
 import { withCallsClosed } from "./tool-calls.ts";
@@ -60,6 +59,7 @@ export function deleteChat(options: OneChatOptions): Promise<void> {
     const { store, prefix: owner, chatId: id } = options;
     // The stream comes first, because its chat would move into the store again.
     await chat.delete(chatName(options));
+    await chat.checkNotMoved();
     await store?.delete({ owner, id }).catch(throwStoreError);
     await chat.wake();
     if (store) await chat.delete(liveName(options));
@@ -110,7 +110,8 @@ export async function moveChats(options: ChatOptions): Promise<void> {
     if (!place?.prefix.startsWith(options.prefix)) return;
     // A read would renew a stream that doesn't move, so that it would never expire.
     const start = await lastRecordStart(tailrace, chatName(place));
-    const stays = start !== undefined && (headerIn(start)?.chatId !== place.chatId || staysOld(start, { store }));
+    const stays =
+      start !== undefined && (headerIn(start)?.chatId !== place.chatId || hasNothingToMove(start, { store }));
     if (stays) return;
     const chat = new StoredChat({ ...options, ...place });
     // A backend may have died between moving a chat and deleting its stream.
@@ -140,10 +141,13 @@ function withExisting<Result>(
   work: (chat: StoredChat, log: ChatLog) => Promise<Result | false>,
 ): Promise<Result> {
   return withChat(options, (chat) =>
-    chat.withLog((log) => {
-      if (log.state.turns.length === 0) throw new ChatError("gone");
-      if (lacksHistory(log.state)) throw new InvalidRequest("This chat was written with history: false");
-      return work(chat, log);
+    chat.withLog(async (log) => {
+      if (log.state.turns.length === 0) {
+        await chat.checkNotMoved();
+        throw new ChatError("gone");
+      }
+      if (log.state.history === "elsewhere") throw new InvalidRequest("This chat was written with history: false");
+      return await work(chat, log);
     }),
   );
 }

@@ -5,7 +5,8 @@
  */
 import { generateId, type UIMessage } from "ai";
 import { ChatError } from "./chat-error.ts";
-import type { Header } from "./entries.ts";
+import type { Rewrite, Turn } from "./chat-state.ts";
+import type { Entry, Header } from "./entries.ts";
 import { approvalsIn, withCallsClosed } from "./tool-calls.ts";
 import { isEqual } from "./values.ts";
 
@@ -41,25 +42,48 @@ const notice: UIMessage = { id: "reload", role: "assistant", parts: [{ type: "te
 /** With these fields in each new record, an old page shows the notice, and an old backend can append. */
 export const fieldsForOldReaders: Pick<OldTurn, "kept" | "added"> = { kept: 0, added: [notice] };
 
-interface Before {
-  readonly messages: readonly UIMessage[];
-  readonly old: OldChat | undefined;
-  readonly last: { readonly continues?: string | undefined; readonly answer?: unknown } | undefined;
-}
+/** Turns the records of one read into entries. */
+export class OldRecords {
+  /** Set while all records have the old format. */
+  chat: OldChat | undefined;
+  #hasTurns: boolean;
+  /** Copied once for each read, and then changed in place. */
+  #own: { stored: UIMessage[]; approvals: Map<string, string>; last: Rewrite | undefined } | undefined;
 
-export function applyOldTurn(before: Before, turn: OldTurn): Pick<Before, "messages" | "old"> {
-  const { old, last } = before;
-  const { kept, added, continued } = turn;
-  if (last && !old) return { messages: withMessage(merged(before, added), continued), old };
-  const trimmed = Math.min(old?.trimmed ?? kept, kept);
-  const stored = (old?.stored ?? []).slice(0, kept - trimmed).concat(added);
-  const approvals = new Map(old?.approvals);
-  for (const id of approvalsIn(continued, "approval-responded")) approvals.set(id, turn.answerId);
-  return { messages: withMessage(stored, continued), old: { trimmed, stored, approvals } };
+  constructor(chat: OldChat | undefined, hasTurns: boolean) {
+    this.chat = chat;
+    this.#hasTurns = hasTurns;
+  }
+
+  entryOf(record: Entry | OldTurn): Entry | Rewrite {
+    const isConverted = this.#hasTurns && this.chat === undefined;
+    this.#hasTurns ||= record.type !== "title";
+    if (record.type !== undefined) {
+      this.chat = undefined;
+      return record;
+    }
+    const { chatId, answerId, title, kept, added, continued } = record;
+    const turn = { chatId, answerId, title, type: "rewrite", continues: continued?.id } as const;
+    if (isConverted) {
+      const messagesAfter: Rewrite["messagesAfter"] = (all, last) => withMessage(merged(all, last, added), continued);
+      return { ...turn, history: "stored", movesAnswers: true, messagesAfter };
+    }
+    this.#own ??= { stored: [...(this.chat?.stored ?? [])], approvals: new Map(this.chat?.approvals), last: undefined };
+    const { stored, approvals, last } = this.#own;
+    const trimmed = Math.min(this.chat?.trimmed ?? kept, kept);
+    stored.splice(kept - trimmed);
+    for (const message of added) stored.push(message);
+    for (const id of approvalsIn(continued, "approval-responded")) approvals.set(id, answerId);
+    this.chat = { trimmed, stored, approvals };
+    if (last) last.messagesAfter = undefined;
+    const history = stored.length === 0 ? "elsewhere" : "stored";
+    this.#own.last = { ...turn, history, movesAnswers: false, messagesAfter: () => withMessage(stored, continued) };
+    return this.#own.last;
+  }
 }
 
 /** An old backend sees only the notice in a converted chat, so its `kept` would drop everything. */
-function merged({ messages: stored, last }: Before, added: readonly UIMessage[]): readonly UIMessage[] {
+function merged(stored: readonly UIMessage[], last: Turn | undefined, added: readonly UIMessage[]) {
   let messages = stored;
   for (const message of added.filter(({ id }) => id !== notice.id)) {
     const at = messages.findIndex(({ id }) => id === message.id);
@@ -89,13 +113,8 @@ export function oldTurnOf(
 }
 
 /** Whether the chat was written with `history: false`, so that its messages are elsewhere. */
-export function lacksHistory({ old }: { readonly old?: OldChat | undefined }): boolean {
-  return old?.stored.length === 0;
-}
-
-/** Whether the chat whose last record begins with this text has nothing to move. */
-export function staysOld(start: string, { store }: { readonly store: unknown }): boolean {
-  return store ? start.endsWith('"kept":0,"added":[]}') : !/"added":\s*\[\{"id":\s*"reload"/.test(start);
+export function lacksHistory({ history }: { readonly history: string }): boolean {
+  return history === "elsewhere";
 }
 
 /** With `history: false`: the record of a request, the model's messages, and the answer that has used its approval. */

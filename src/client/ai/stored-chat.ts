@@ -11,7 +11,7 @@ import { streamNameMaxBytes } from "../../model/stream-name.ts";
 import { fromCloseReason } from "../../wire/close-reason.ts";
 import { defaultIdleTtlMs } from "../common/adapters.ts";
 import { text } from "../common/codec.ts";
-import { isDeletion, toRequestError } from "../common/errors.ts";
+import { isDeletion, RequestError, toRequestError } from "../common/errors.ts";
 import { changeMaxMs, whenAnswered } from "../common/retry.ts";
 import type { PageClient } from "../page-client.ts";
 import { deleteByName } from "../stream.ts";
@@ -19,12 +19,19 @@ import { byId } from "../transport/guards.ts";
 import { admitted, type Hold } from "./admission.ts";
 import { AnswerReader } from "./answer-reader.ts";
 import { ChatError, InvalidRequest, tooLarge } from "./chat-error.ts";
-import { appendEntry, type ChatLog, type ChatRecords, emptyLog, readLog } from "./chat-log.ts";
+import {
+  appendEntry,
+  type ChatLog,
+  type ChatRecords,
+  emptyLog,
+  keepsStream,
+  readLog,
+  type StoredEntry,
+} from "./chat-log.ts";
 import { type ChatState, unmovedTurn, withAnswer } from "./chat-state.ts";
 import { recordsInStream } from "./chat-stream.ts";
-import type { Answer, Entry } from "./entries.ts";
+import type { Answer } from "./entries.ts";
 import { answerName, answersPrefix, type ChatPlace, chatName, liveName } from "./names.ts";
-import { lacksHistory, type OldTurn, oldPageTab } from "./old-format.ts";
 import { type ChatStore, recordsInStore, throwStoreError } from "./store.ts";
 
 export interface ChatOptions {
@@ -109,8 +116,20 @@ export class StoredChat {
   }
 
   /** Returns false if the chat has changed since `log` was read. @param next The state after the entry. */
-  append(log: ChatLog, entry: Entry | OldTurn, next: Pick<ChatState, "messages">): Promise<boolean> {
-    return appendEntry(this.records, log, entry, next);
+  append(log: ChatLog, entry: StoredEntry, next: Pick<ChatState, "messages">): Promise<boolean> {
+    return appendEntry(this.records, log, entry, next).catch((error: unknown) => {
+      // A move into a store begins by closing the chat's stream.
+      throw error instanceof RequestError && error.reason === "STREAM_CLOSED" ? missingStore(error) : error;
+    });
+  }
+
+  /**
+   * For a chat that seems not to exist. Throws if it is in a store that this backend lacks.
+   * @param wasInStore The page's word. Otherwise only the stream that wakes the tabs of a store tells.
+   */
+  async checkNotMoved(wasInStore = false): Promise<void> {
+    const { tailrace, store } = this.options;
+    if (!store && (wasInStore || (await tailrace.stream(liveName(this.options)).describe()))) throw missingStore();
   }
 
   /** The chat with its last answer. A running one counts as stopped here, and a missing one as abandoned. */
@@ -144,15 +163,14 @@ export class StoredChat {
     // The list comes first: a stream that was closed before the log was read can't be the answer of a later turn.
     const { streams } = await tailrace.list(answersPrefix(this.options), { order: "newest", limit: leftoversMax });
     const state = await this.withLog(async (log) => {
-      if (log.state.old || !unmovedTurn(log.state)) return log.state;
+      if (!log.state.movesAnswers || !unmovedTurn(log.state)) return log.state;
       const { state, isRunning } = await this.withLastAnswer(log.state);
       return isRunning ? log.state : (await this.appendAnswer(log, state)) && state;
     });
     const last = state.turns.at(-1);
-    if (last === undefined || lacksHistory(state)) return last !== undefined;
+    if (last === undefined || state.history === "elsewhere") return last !== undefined;
     const lastName = this.answerName(last.answerId);
-    // An old page reads its answer only from the stream.
-    const isLastDone = last.answer !== undefined && last.tab !== oldPageTab;
+    const isLastDone = last.answer !== undefined && !keepsStream(last);
     const isDone = (name: string, closed: boolean) => (name === lastName ? isLastDone : closed);
     await Promise.all(streams.map(({ name, closed }) => isDone(name, closed) && this.discard(name)));
     return true;
@@ -218,7 +236,7 @@ export class StoredChat {
     const name = chatName(this.options);
     const source = recordsInStream(tailrace, name);
     let log = await this.#readOn(source, emptyLog, hold);
-    if (log.state.turns.length === 0 || lacksHistory(log.state)) return false;
+    if (log.state.turns.length === 0 || log.state.history === "elsewhere") return false;
     // From here on, a backend without the store can't add a turn that would be lost.
     await this.close(name, "done");
     log = await this.#readOn(source, log, hold);
@@ -237,6 +255,12 @@ export class StoredChat {
     }
     return true;
   }
+}
+
+function missingStore(cause?: unknown): ChatError {
+  const message =
+    "This chat was moved to a store, and this backend has none. Give it the option store, or try again later.";
+  return new ChatError("unavailable", { message, cause });
 }
 
 function unlessDeleted(error: unknown): void {

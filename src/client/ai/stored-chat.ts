@@ -258,8 +258,7 @@ export class StoredChat {
 }
 
 function missingStore(cause?: unknown): ChatError {
-  const message =
-    "This chat was moved to a store, and this backend has none. Give it the option store, or try again later.";
+  const message = "This chat is in a store, and this backend has none. Give it the option store, or try again later.";
   return new ChatError("unavailable", { message, cause });
 }
 

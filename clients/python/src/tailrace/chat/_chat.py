@@ -12,14 +12,16 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 from .._client import Client, Stream
-from .._errors import Json, PositionError, StreamExistsError, StreamNotFoundError, TailraceError
+from .._errors import Json, PositionError, StreamClosedError, StreamExistsError, StreamNotFoundError, TailraceError
 from .._tokens import encode_name
 from ._admission import Admission
 from ._chunks import CompactChunks
 from ._errors import BadRequestError, ChatError
 from ._log import ChatLog
+from ._pace import Pace
 from ._records import ChatKey, ChatStore, RecordsInStore, RecordsInStream, store_errors
 from ._state import State
+from ._stored_json import loads
 from ._values import join
 
 Result = TypeVar("Result")
@@ -30,6 +32,7 @@ _CHANGE_TRIES_MAX = 10
 _LIVE_TTL_MAX_S = 600
 _WAKE_MAX_S = 2
 _LEFTOVERS_MAX = 20
+_MISSING_STORE = "This chat is in a store, and this backend has none. Give it the option store, or try again later."
 
 
 @dataclass(frozen=True)
@@ -74,7 +77,21 @@ class Chat:
         raise ChatError("unavailable")
 
     async def append(self, entry: Json) -> bool:
-        return await self.log.append(entry, self._check_room)
+        try:
+            return await self.log.append(entry, self._check_room)
+        except StreamClosedError as cause:
+            # A move into a store begins by closing the chat's stream.
+            raise ChatError("unavailable", _MISSING_STORE) from cause
+
+    async def check_not_moved(self, *, was_in_store: bool = False) -> None:
+        """For a chat that seems not to exist. Raises if it is in a store that this backend lacks.
+
+        Args:
+            was_in_store: The page's word. Otherwise only the stream that wakes the tabs of a store tells.
+        """
+        live = self.backend.client.stream(self.name_in("live"))
+        if self.backend.store is None and (was_in_store or await live.describe()):
+            raise ChatError("unavailable", _MISSING_STORE)
 
     async def last_answer(self, state: State) -> tuple[Json | None, bool]:
         """The entry of an unmoved answer, and whether it still runs. A running one counts as stopped."""
@@ -82,13 +99,18 @@ class Chat:
             return None, False
         compact, reader = CompactChunks(), self.answer(state.unmoved_id).read(0)
         pieces: dict[str, list[str]] = {}
+        pace = Pace()
         try:
             async for record in reader:
-                if chunk := join(pieces, record.json()):
+                if chunk := join(pieces, loads(record.text)):
                     compact.add(chunk)
+                await pace.step()
             close_reason = reader.close_reason
         except (StreamNotFoundError, PositionError):
             close_reason = "abandoned"
+        # Without a message, nothing would mark the end between two questions.
+        if not compact.chunks and close_reason != "done" and not state.turns[-1].continues and state.moves_answers:
+            compact.add({"type": "start", "messageId": state.unmoved_id})
         fields = {"chunks": compact.chunks, "closeReason": close_reason or "stopped"}
         return self.entry("answer", state.unmoved_id, state.title) | fields, close_reason is None
 
@@ -110,7 +132,7 @@ class Chat:
                 break
 
         async def move(state: State) -> State | None:
-            answer, is_running = (None, False) if state.old else await self.last_answer(state)
+            answer, is_running = await self.last_answer(state) if state.moves_answers else (None, False)
             if answer is None or is_running:
                 return state
             return state.after(answer) if await self.append(answer) else None

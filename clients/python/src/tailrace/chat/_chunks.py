@@ -6,6 +6,7 @@ from typing import Any
 from .._errors import Json
 
 DELTA_FIELDS = {"text-delta": "delta", "reasoning-delta": "delta", "tool-input-delta": "inputTextDelta"}
+_WHOLE_CONTENT = ("tool-input-available", "tool-input-error", "file", "reasoning-file")
 
 
 class CompactChunks:
@@ -25,6 +26,12 @@ class CompactChunks:
         else:
             self._places[subject] = len(self.chunks)
             self.chunks.append(chunk)
+
+
+def is_content(chunk: Json) -> bool:
+    """Whether the chunk has something that a model has produced."""
+    field = DELTA_FIELDS.get(chunk["type"])
+    return bool(chunk.get(field)) if field else chunk["type"] in _WHOLE_CONTENT
 
 
 def _subject_of(chunk: Json) -> str:

@@ -1,22 +1,19 @@
 """Reads and appends a chat's entries, wherever its records are."""
 
-import asyncio
-import json
 from collections.abc import Awaitable, Callable
 from datetime import datetime
 
 from .._errors import Json
 from ._errors import ChatError
+from ._old_format import FOR_OLD_PAGES
+from ._pace import Pace
 from ._records import Records
-from ._state import State
+from ._state import Fold, State
+from ._stored_json import loads
 from ._values import dumps, join, split
 
-_NOTICE = {"id": "reload", "role": "assistant", "parts": [{"type": "text", "text": "Reload the page."}]}
-_FOR_OLD_PAGES = {"kept": 0, "added": [_NOTICE]}
 _RECORD_TRIES_MAX = 1_000
 """Each of these tries has lost to a piece of another writer."""
-_RECORDS_PER_PAUSE = 20
-"""A long chat must not hold up the answers that are being written."""
 
 
 class ChatLog:
@@ -24,37 +21,40 @@ class ChatLog:
 
     def __init__(self, records: Records, on_size: Callable[[int], None]) -> None:
         self.records = records
-        self.state, self.size = State(), 0
+        self.size = 0
+        self._fold = Fold(State())
         self._on_size = on_size
         self._position: str | None = None
         self._pieces: dict[str, list[str]] = {}
 
     async def read_on(self) -> State:
-        count = 0
+        pace = Pace()
         async for record in self.records.read(self._position):
             if record is None:
-                self.state, self.size, self._position, self._pieces = State(), 0, None, {}
+                self._fold, self.size, self._position, self._pieces = Fold(State()), 0, None, {}
                 continue
             self.size += len(record.text.encode())
             self._on_size(self.size)
-            if entry := join(self._pieces, json.loads(record.text)):
-                self.state = self.state.after(entry)
-            self._position, count = record.position, count + 1
-            if count % _RECORDS_PER_PAUSE == 0:
-                await asyncio.sleep(0)
-        return self.state
+            if entry := join(self._pieces, loads(record.text)):
+                self._fold.add(entry)
+            self._position = record.position
+            await pace.step()
+        return self._fold.state()
 
     async def append(
         self, entry: Json, check_room: Callable[[int], Awaitable[None]], created: datetime | None = None
     ) -> bool:
         """Returns False if the chat has changed since it was read."""
-        header = {name: entry[name] for name in ("chatId", "answerId", "title")}
-        texts = [dumps(header | _FOR_OLD_PAGES | part) for part in split(entry)]
-        if len(texts) > 1:
-            await check_room(sum(len(text.encode()) for text in texts))
+        header = {name: entry[name] for name in ("chatId", "answerId", "title")} | FOR_OLD_PAGES
+        parts, size, pace = split(entry), 0, Pace()
+        if len(parts) > 1:
+            for part in parts:
+                size += len(dumps(header | part).encode())
+                await pace.step()
+            await check_room(size)
         position = self._position
-        for text in texts:
-            position = await self._append_record(position, text, entry["title"], created)
+        for part in parts:
+            position = await self._append_record(position, dumps(header | part), entry["title"], created)
             if position is None:
                 return False
         return True
@@ -66,7 +66,7 @@ class ChatLog:
                 return position
             tried = after
             async for other in self.records.read(tried):
-                if other is None or json.loads(other.text).get("type") != "piece":
+                if other is None or loads(other.text).get("type") != "piece":
                     return None
                 after = other.position
             if after == tried:

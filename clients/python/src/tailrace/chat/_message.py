@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from .._errors import CloseReason, Json
-from ._calls import calls_of, last_step_of
+from ._calls import approval_of, is_call
 from ._values import present
 
 _STATES = {
@@ -20,35 +20,61 @@ _STATES = {
 _PART_CHUNKS = ("file", "reasoning-file", "source-url", "source-document", "custom", "steering-message")
 
 
-def with_chunks(first: Json | None, chunks: Iterable[Json], close_reason: CloseReason) -> Json | None:
-    """Continues a message, or begins one. Ends at the first invalid chunk, so one bad answer can't break a chat."""
-    message = first
-    builder = _Builder(first)
-    with contextlib.suppress(LookupError, TypeError, AttributeError):
-        for chunk in chunks:
-            builder.add(chunk)
-            message = builder.message
-    if message is None or not isinstance(metadata := message.get("metadata") or {}, dict):
-        return message
-    if close_reason != "done":
-        return message | {"metadata": metadata | {"closeReason": close_reason}}
-    if "closeReason" not in metadata:
-        return message
-    return present(message | {"metadata": present(metadata | {"closeReason": None}) or None})
-
-
-class _Builder:
-    """Raises LookupError for a chunk whose part doesn't exist."""
+class MessageBuilder:
+    """Continues a message, or begins one."""
 
     def __init__(self, first: Json | None) -> None:
-        self._parts: list[Json] = [dict(part) for part in first["parts"]] if first else []
-        self.message: Json = {"id": "", "role": "assistant", **(first or {}), "parts": self._parts}
+        self._fields: Json = {"id": "", "role": "assistant", **(first or {})}
+        self._exists = first is not None
         self._open: dict[tuple[str, str], Json] = {}
+        self._set_parts([dict(part) for part in first["parts"]] if first else [])
 
-    def add(self, chunk: Json) -> None:
+    @property
+    def message(self) -> Json | None:
+        """Later steps alter its parts."""
+        return self._fields | {"parts": self._parts} if self._exists else None
+
+    def add_step(self, chunks: Iterable[Json], close_reason: CloseReason) -> None:
+        """Ends at the first invalid chunk, so one bad answer can't break a chat."""
+        self._open.clear()
+        with contextlib.suppress(LookupError, TypeError, AttributeError):
+            for chunk in chunks:
+                self._add(chunk)
+                self._exists = True
+        metadata = self._fields.get("metadata") or {}
+        if not self._exists or not isinstance(metadata, dict):
+            return
+        if close_reason != "done":
+            self._fields["metadata"] = metadata | {"closeReason": close_reason}
+        elif "closeReason" in metadata:
+            self._fields = present(self._fields | {"metadata": present(metadata | {"closeReason": None}) or None})
+
+    def _set_parts(self, parts: list[Json]) -> None:
+        self._parts: list[Json] = []
+        self._step_start = 0
+        self._calls: dict[str, Json] = {}
+        self._calls_of_step: dict[str, Json] = {}
+        self._calls_by_approval: dict[str, Json] = {}
+        self._data: dict[tuple[str, str], Json] = {}
+        for part in parts:
+            self._append(part)
+
+    def _append(self, part: Json) -> None:
+        self._parts.append(part)
+        if part["type"] == "step-start":
+            self._step_start, self._calls_of_step = len(self._parts), {}
+        elif part["type"].startswith("data-") and "id" in part:
+            self._data.setdefault((part["type"], repr(part["id"])), part)
+        elif is_call(part):
+            self._calls[repr(part.get("toolCallId"))] = self._calls_of_step[repr(part.get("toolCallId"))] = part
+            if approval_of(part):
+                self._calls_by_approval[repr(approval_of(part).get("id"))] = part
+
+    def _add(self, chunk: Json) -> None:
+        """Raises LookupError for a chunk whose part doesn't exist."""
         kind = chunk["type"]
         if kind in _PART_CHUNKS:
-            self._parts.append(dict(chunk))
+            self._append(dict(chunk))
         elif kind.startswith(("text-", "reasoning-")):
             self._add_text(chunk)
         elif kind in _STATES:
@@ -56,21 +82,20 @@ class _Builder:
         elif kind.startswith("tool-"):
             self._add_approval(chunk)
         elif kind.startswith("data-") and not chunk.get("transient"):
-            same = [one for one in self._parts if "id" in chunk and (one["type"], one.get("id")) == (kind, chunk["id"])]
-            if same:
-                same[0]["data"] = chunk.get("data")
+            if "id" in chunk and (same := self._data.get((kind, repr(chunk["id"])))):
+                same["data"] = chunk.get("data")
             else:
-                self._parts.append(dict(chunk))
+                self._append(dict(chunk))
         elif kind == "start-step":
-            self._parts.append({"type": "step-start"})
+            self._append({"type": "step-start"})
         elif kind == "reset-step":
-            del self._parts[len(self._parts) - len(last_step_of(self.message)["parts"]) :]
+            self._set_parts(self._parts[: self._step_start])
             self._open.clear()
         elif kind in ("start", "finish", "message-metadata"):
             if kind == "start" and chunk.get("messageId") is not None:
-                self.message["id"] = chunk["messageId"]
+                self._fields["id"] = chunk["messageId"]
             if chunk.get("messageMetadata") is not None:
-                self.message["metadata"] = _merged(self.message.get("metadata"), chunk["messageMetadata"])
+                self._fields["metadata"] = _merged(self._fields.get("metadata"), chunk["messageMetadata"])
 
     def _add_text(self, chunk: Json) -> None:
         kind, _, step = chunk["type"].partition("-")
@@ -78,7 +103,7 @@ class _Builder:
         if step == "start":
             part_id = {"id": chunk["id"]} if kind == "reasoning" else {}
             self._open[key] = {"type": kind, **part_id, "text": "", "state": "streaming"}
-            self._parts.append(self._open[key])
+            self._append(self._open[key])
         part = self._open[key]
         if step == "delta":
             part["text"] += chunk["delta"]
@@ -89,13 +114,12 @@ class _Builder:
     def _add_call(self, chunk: Json) -> None:
         kind, call_id, state = chunk["type"], chunk["toolCallId"], _STATES[chunk["type"]]
         is_input = kind.startswith("tool-input")
-        calls = calls_of(last_step_of(self.message) if is_input else self.message)
-        found = [call for call in calls if call["toolCallId"] == call_id]
-        if not found and is_input and kind != "tool-input-delta":
+        calls = self._calls_of_step if is_input else self._calls
+        if repr(call_id) not in calls and is_input and kind != "tool-input-delta":
             name = chunk["toolName"]
-            found = [{"type": "dynamic-tool", "toolName": name} if chunk.get("dynamic") else {"type": f"tool-{name}"}]
-            self._parts.append(found[0])
-        call = found[-1]
+            named = {"type": "dynamic-tool", "toolName": name} if chunk.get("dynamic") else {"type": f"tool-{name}"}
+            self._append(named | {"toolCallId": call_id})
+        call = calls[repr(call_id)]
         values: Json = {name: chunk[name] for name in ("input", "output", "errorText", "preliminary") if name in chunk}
         if kind == "tool-input-delta":
             text = call.get("rawInput", "") + chunk["inputTextDelta"]
@@ -107,26 +131,26 @@ class _Builder:
             values |= {name: call[name] for name in kept if name in call}
         for name in ("input", "output", "errorText", "preliminary", "rawInput", "inputEncoding"):
             call.pop(name, None)
-        call |= {"toolCallId": call_id, "state": state, **values}
+        call |= {"state": state, **values}
         call |= _picked(chunk, "title", "toolMetadata", "providerExecuted", "inputEncoding")
         metadata = "resultProviderMetadata" if state.startswith("output") else "callProviderMetadata"
         call |= present({metadata: chunk.get("providerMetadata")})
 
     def _add_approval(self, chunk: Json) -> None:
-        calls = calls_of(self.message)
         if chunk["type"] == "tool-approval-response":
-            call = {call["approval"]["id"]: call for call in calls if "approval" in call}[chunk["approvalId"]]
+            call = self._calls_by_approval[repr(chunk["approvalId"])]
             call |= {"state": "approval-responded", "approval": call["approval"] | _picked(chunk, "approved", "reason")}
             call |= present({"callProviderMetadata": chunk.get("providerMetadata")})
             call |= _picked(chunk, "providerExecuted")
             return
-        call = {call["toolCallId"]: call for call in calls}[chunk["toolCallId"]]
+        call = self._calls[repr(chunk["toolCallId"])]
         if chunk["type"] == "tool-output-denied":
             call["state"] = "output-denied"
         elif chunk["type"] == "tool-approval-request":
             renamed = {"descriptor": chunk.get("approvalDescriptor"), "requestReason": chunk.get("reason")}
             others = _picked(chunk, "inputSchemaInput", "signature") | {"isAutomatic": chunk.get("isAutomatic") or None}
             call |= {"state": "approval-requested", "approval": present({"id": chunk["approvalId"]} | renamed | others)}
+            self._calls_by_approval[repr(chunk["approvalId"])] = call
 
 
 def _picked(fields: Json, *names: str) -> Json:

@@ -5,7 +5,8 @@
 """
 
 import contextlib
-import json
+import re
+from typing import Any
 
 from .._errors import Json
 from ._answer import AnswerWriter
@@ -13,8 +14,10 @@ from ._calls import is_call
 from ._chat import Chat, discard, logged
 from ._errors import ChatError, too_large
 from ._request import TurnRequest
-from ._state import State, StoredTurn, title_of
+from ._state import State, StoredTurn, index_of, title_of
 from ._values import dumps, present
+
+_SURROGATE = re.compile("[\ud800-\udfff]")
 
 
 async def add_turn(
@@ -26,7 +29,14 @@ async def add_turn(
     previous, is_running = await chat.last_answer(known)
     state = known.after(previous) if previous and known.has_history else known
     entry = chat.entry("turn", writer.answer_id, state.title) | present({"hash": request.hash, "tab": request.tab})
-    entry |= request.change_of(state)
+    try:
+        entry |= request.change_of(state)
+    except ChatError as error:
+        if error.reason == "gone":
+            await chat.check_not_moved(was_in_store=request.expects_store)
+        raise
+    if _is_regeneration(state.messages, entry):
+        entry["regenerates"] = True
     if chat.log.size + len(dumps(entry).encode()) > chat.backend.chat_max_bytes:
         raise too_large(chat.backend.chat_max_bytes)
     if previous and is_running:
@@ -45,6 +55,14 @@ async def add_turn(
     return (after.turns[-1], after.messages) if await chat.append(entry) else None
 
 
+def _is_regeneration(messages: tuple[Json, ...], turn: Json) -> bool:
+    """Whether the turn only drops answers and later turns, and leaves its question as it is."""
+    at = None if "history" in turn else index_of(messages, turn.get("replaces"))
+    if at is None or "message" not in turn:
+        return at is not None
+    return bool(at < len(messages) - 1 and turn["message"] == messages[at])
+
+
 async def clean_up(chat: Chat, writer: AnswerWriter, error: ChatError) -> None:
     async with logged(f"clean up {writer.stream.name}"):
         if writer.is_created:
@@ -57,11 +75,28 @@ async def clean_up(chat: Chat, writer: AnswerWriter, error: ChatError) -> None:
 
 
 def prompt_of(messages: tuple[Json, ...]) -> list[Json]:
-    """A copy without what would fail each later turn: unpaired surrogates, and calls whose input was cut off."""
-    text = json.dumps(messages, ensure_ascii=False)
-    copies: list[Json] = json.loads(text.encode("utf-16", "surrogatepass").decode("utf-16", "replace"))
-    for message in copies:
-        message["parts"] = [
-            one for one in message["parts"] if not is_call(one) or one.get("state") != "input-streaming"
-        ]
+    """A copy without what providers reject, which would fail each later turn."""
+    copies = []
+    for message in messages:
+        parts = [one for one in message["parts"] if not is_call(one) or one.get("state") != "input-streaming"]
+        metadata = message.get("metadata")
+        # An incomplete answer may end in an empty text, or in reasoning that leads to nothing.
+        if message.get("role") == "assistant" and isinstance(metadata, dict) and metadata.get("closeReason"):
+            last = max((at for at, part in enumerate(parts) if _is_result(part)), default=-1)
+            parts = [one for at, one in enumerate(parts) if at <= last or one["type"] not in ("text", "reasoning")]
+        copies.append(_copy_of(message | {"parts": parts}))
     return copies
+
+
+def _is_result(part: Json) -> bool:
+    return bool(part.get("text")) if part["type"] == "text" else part["type"] == "file" or is_call(part)
+
+
+def _copy_of(value: Any) -> Any:
+    """Replaces unpaired surrogates. The copy shares all other strings, because a message may hold photos."""
+    if isinstance(value, str):
+        is_valid = value.isascii() or not _SURROGATE.search(value)
+        return value if is_valid else value.encode("utf-16", "surrogatepass").decode("utf-16", "replace")
+    if isinstance(value, dict):
+        return {_copy_of(name): _copy_of(each) for name, each in value.items()}
+    return [_copy_of(each) for each in value] if isinstance(value, list) else value

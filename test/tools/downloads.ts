@@ -82,6 +82,13 @@ export const downloads = {
     script: `npm install ${npmFlags}`,
   }),
   aiSdks: aiSdks.pinned,
+  aiProviders: new Download("ai-providers", {
+    what: "the AI SDK's providers for OpenAI, Anthropic, Google and compatible services",
+    needs: ["npm"],
+    script:
+      `npm install ${npmFlags} @ai-sdk/openai-compatible@3.0.105 @ai-sdk/openai@4.0.145 ` +
+      "@ai-sdk/anthropic@4.0.129 @ai-sdk/google@4.0.139 zod@4.6.7",
+  }),
   goExample: new Download("go-example", {
     what: "the Go modules of examples/go",
     needs: ["go"],

@@ -28,6 +28,9 @@ const pollIntervalMs = 10;
 /** Stops and plain questions pass beside any upload, and plain chats beside any running answer. */
 const uncountedMaxBytes = { body: 64 << 10, prompt: 1 << 20 };
 const holdingLifetimeMs = 5 * 60_000;
+/** An upload has stalled if it gains less than this in that time. */
+const progressMinBytes = 64 << 10;
+const stallMs = 2_000;
 
 /** In order of arrival. */
 const queues = new Map<string, Set<Place>>();
@@ -66,7 +69,10 @@ export class Holding {
   readonly #kind: keyof typeof uncountedMaxBytes;
   readonly #user: string;
   bytes = 0;
+  /** Set while an upload arrives. Frees its memory, and makes it fail. */
+  evict: (() => void) | undefined;
   #expiresAtMs = 0;
+  #progress = { bytes: 0, atMs: 0 };
 
   constructor(kind: keyof typeof uncountedMaxBytes, user: string) {
     this.#kind = kind;
@@ -78,10 +84,18 @@ export class Holding {
     this.bytes = bytes;
     if (bytes <= uncountedMaxBytes[this.#kind]) return true;
     this.#expiresAtMs = Date.now() + holdingLifetimeMs;
-    let total = 0;
+    if (bytes >= this.#progress.bytes + progressMinBytes) this.#progress = { bytes, atMs: Date.now() };
+    const own: Holding[] = [];
     for (const other of Holding.#large.add(this)) {
-      if (other.#expiresAtMs < Date.now()) other.end();
-      else if (other.#user === this.#user && other.#kind === this.#kind) total += other.bytes;
+      if (other.#expiresAtMs < Date.now()) other.#expel();
+      else if (other.#user === this.#user && other.#kind === this.#kind) own.push(other);
+    }
+    let total = own.reduce((sum, other) => sum + other.bytes, 0);
+    for (const other of own) {
+      if (total <= maxBytes) break;
+      if (other === this || !other.evict || Date.now() - other.#progress.atMs < stallMs) continue;
+      total -= other.bytes;
+      other.#expel();
     }
     if (total > maxBytes) this.end();
     return total <= maxBytes;
@@ -89,6 +103,11 @@ export class Holding {
 
   end(): void {
     Holding.#large.delete(this);
+  }
+
+  #expel(): void {
+    this.end();
+    this.evict?.();
   }
 }
 

@@ -4,12 +4,12 @@
  */
 import { generateId, type UIMessage, type UIMessageChunk } from "ai";
 import { hashOf, readableOf } from "../common/adapters.ts";
-import { readBody } from "../common/request-body.ts";
 import { either, pause } from "../common/retry.ts";
 import { type AddedTurn, addTurn } from "./add-turn.ts";
-import { busy, Holding } from "./admission.ts";
+import { Holding } from "./admission.ts";
 import { AnswerWriter, type Chunks, type WriterOptions } from "./answer-writer.ts";
-import { type ChatErrorReason, InvalidRequest, toChatError, tooLarge } from "./chat-error.ts";
+import { readJson } from "./body.ts";
+import { type ChatErrorReason, InvalidRequest, toChatError } from "./chat-error.ts";
 import { turnRequestOf } from "./next-turn.ts";
 import { answerIdHeader, errorForOldPage, historyRequired } from "./old-format.ts";
 import { type Accepted, type Body, problemOf } from "./request.ts";
@@ -37,6 +37,8 @@ export interface HandleChatOptions<Message extends UIMessage = UIMessage> extend
     | false
     | ((request: Pick<AnswerRequest, "chatId" | "body">) => readonly Message[] | PromiseLike<readonly Message[]>)
     | undefined;
+  /** With `seed` or `store`: keeps a question's options for the provider, file references, other URLs and other parts. */
+  readonly trustParts?: boolean | undefined;
   /** Keeps a serverless function alive after the page has disconnected. */
   readonly waitUntil?: ((work: Promise<unknown>) => void) | undefined;
   /** With false, the chat's messages are not stored, and the model gets the page's. */
@@ -44,8 +46,8 @@ export interface HandleChatOptions<Message extends UIMessage = UIMessage> extend
 }
 
 const keepAliveIntervalMs = 5_000;
-/** A body with the whole history of a full chat still gets its proper error. */
-const bodyExtraBytes = 1 << 20;
+/** As long as the ids of answers, so that a chat's id is too long for all requests or for none. */
+const sampleAnswerId = "0".repeat(16);
 /** Transient data doesn't move, so tabs get this long to read it. */
 const transientKeptMs = 2_000;
 
@@ -73,6 +75,7 @@ export async function handleChat<Message extends UIMessage = UIMessage>(
     const body = await bodyOf(request, upload, chatMaxBytes);
     isOldPage = key !== undefined && body.chatIntent === undefined;
     const chat = new StoredChat({ ...options, chatId: body.id });
+    chat.answerName(sampleAnswerId);
     if (body.stopAnswer !== undefined) return await stop(chat, body.stopAnswer, options);
     if (body.readChat !== undefined || body.listChats !== undefined) return Response.json(await readStore(chat, body));
     return await ask(chat, { body, key, isOldPage }, options);
@@ -89,11 +92,7 @@ export async function handleChat<Message extends UIMessage = UIMessage>(
 }
 
 async function bodyOf(request: Request, upload: Holding, chatMaxBytes: number): Promise<Body> {
-  const maxBytes = chatMaxBytes + bodyExtraBytes;
-  const bytes = await readBody(request, (size) => upload.grow(size, maxBytes));
-  if (upload.bytes > maxBytes) throw tooLarge(chatMaxBytes);
-  if (bytes === undefined) throw busy(`The requests of one user have ${maxBytes} bytes`);
-  const body: unknown = await new Response(bytes).json().catch(() => undefined);
+  const body = await readJson(request, upload, chatMaxBytes);
   const problem = problemOf(body);
   if (problem) throw new InvalidRequest(problem);
   return body as Body;
@@ -119,7 +118,7 @@ async function ask<Message extends UIMessage>(
   const isNamed = isOldPage || !hasHistory;
   const answerId = isNamed ? (key ?? (await hashOf(JSON.stringify(body)))) : generateId();
   const writer = new AnswerWriter(chat, answerId, options);
-  const request = await turnRequestOf(body, key);
+  const request = await turnRequestOf(body, key, options);
   const prompt = new Holding("prompt", options.prefix);
   const discard = async () => writer.isCreated && !isNamed && (await chat.discard(chat.answerName(answerId)));
 

@@ -8,9 +8,11 @@ import { hashOf } from "../common/adapters.ts";
 import { ChatError, InvalidRequest } from "./chat-error.ts";
 import type { ChatState, Turn } from "./chat-state.ts";
 import type { Change } from "./entries.ts";
+import { limits } from "./limits.ts";
+import { questionOf } from "./question.ts";
 import { type Body, type Intent, intentOf, lastStepOf, messagesIn } from "./request.ts";
 import { approvalsIn, callsOf, resultsFor, withCallsClosed } from "./tool-calls.ts";
-import { isEqual } from "./values.ts";
+import { isEqual, valuesIn } from "./values.ts";
 
 export interface TurnRequest extends Intent {
   /** All messages of the body. */
@@ -25,6 +27,8 @@ export interface TurnRequest extends Intent {
   readonly hash: string;
   /** Whether the tab has seen this chat in a store. */
   readonly expectsStore: boolean;
+  /** The application's option `trustParts`. */
+  readonly trustsParts: boolean;
 }
 
 export interface TurnContext {
@@ -37,15 +41,18 @@ export interface TurnContext {
   readonly seed: readonly UIMessage[];
 }
 
-/** Enough of a data URL to parse it. */
-const urlCheckedLength = 2_000;
-
-export async function turnRequestOf(body: Body, key: string | undefined): Promise<TurnRequest> {
+export async function turnRequestOf(
+  body: Body,
+  key: string | undefined,
+  { trustParts }: { readonly trustParts?: boolean | undefined } = {},
+): Promise<TurnRequest> {
   const given = messagesIn(body);
   const sent = given.map((message) => (message.id === undefined ? { ...message, id: generateId() } : message));
   const derived = intentOf(sent, body);
   const intent: Intent = body.chatIntent ?? (body.messages ? derived : { continues: derived.continues });
-  const { seen, after, continues, tab, count } = intent;
+  const { seen, after } = intent;
+  // Only `seen` and `after` tell null from absent.
+  const [continues, tab, count] = [intent.continues ?? undefined, intent.tab ?? undefined, intent.count ?? undefined];
   const last = sent.at(-1);
   const question = continues === undefined && last?.role !== "assistant" ? last : undefined;
   const continued = sent.find(({ id, role }) => id === continues && role === "assistant");
@@ -61,7 +68,8 @@ export async function turnRequestOf(body: Body, key: string | undefined): Promis
   // A body with one message can't mean anything but that message.
   const namesMessage = typeof body.messageId === "string" || !hasList;
   const expectsStore = intent.store === true;
-  return { seen, after, continues, tab, count, sent, hasList, question, namesMessage, hash, expectsStore };
+  const trustsParts = trustParts === true;
+  return { seen, after, continues, tab, count, sent, hasList, question, namesMessage, hash, expectsStore, trustsParts };
 }
 
 /** The turn that an earlier try of this request has added. */
@@ -71,21 +79,30 @@ export function repeatedTurn({ turns }: ChatState, { seen, hash }: TurnRequest):
 
 /**
  * @param state Includes the last answer, even if it has not moved.
- * @throws {ChatError} with the reason `stale` or `gone`.
+ * @throws {ChatError} with the reason `stale`, `gone` or `tooLarge`, or an `InvalidRequest`.
  */
 export function changeOf(state: ChatState, request: TurnRequest, context: TurnContext): Change {
+  const { question } = request;
+  const message = question && !context.isTrusted ? questionOf(question, request) : question;
+  const change = decide(state, request, context, message);
+  checkValues(state, change, context);
+  return change;
+}
+
+/** @param message The question as it is stored. */
+function decide(state: ChatState, request: TurnRequest, context: TurnContext, message: UIMessage | undefined): Change {
   const { sent, hasList, question, continues, count } = request;
   const { isTrusted, isNew } = context;
-  if (question && !isTrusted) checkQuestion(question);
   const earlier = question ? sent.slice(0, -1) : sent;
   const isWhole =
     count === undefined ? isNew || sent[0]?.id === state.messages[0]?.id : hasList && sent.length >= count;
   if (isNew) {
-    if (request.seen && state.turns.length === 0 && !(isTrusted && isWhole)) throw new ChatError("gone");
+    const wasSeen = typeof request.seen === "string";
+    if (wasSeen && state.turns.length === 0 && !(isTrusted && isWhole)) throw new ChatError("gone");
     // No log shows whether the approved calls of these messages have run.
     const history = (isTrusted ? earlier : context.seed).map(withCallsClosed);
     if (continues !== undefined && !history.some(({ id }) => id === continues)) throw new ChatError("gone");
-    return { history, replaces: history.find(({ id }) => id === question?.id)?.id, message: question, continues };
+    return { history, replaces: history.find(({ id }) => id === question?.id)?.id, message, continues };
   }
 
   const isCurrent = request.seen === undefined ? checkMessages(state, request) : checkSeen(state, request);
@@ -95,7 +112,7 @@ export function changeOf(state: ChatState, request: TurnRequest, context: TurnCo
   if (continues === undefined) {
     const end = keptBy(messages, request);
     const history = mayRewrite ? rewritten(messages.slice(0, end), earlier, context) : undefined;
-    return history ? { history, message: question } : { replaces: messages[end]?.id, message: question };
+    return history ? { history, message } : { replaces: messages[end]?.id, message };
   }
   const theirs = sent.find(({ id }) => id === continues);
   const isLast = last?.id === continues && last.role === "assistant" && theirs === sent.at(-1);
@@ -111,18 +128,20 @@ export function changeOf(state: ChatState, request: TurnRequest, context: TurnCo
   return { history: history && [...history, continues], continues, results };
 }
 
-/** A stored question that the SDK can't convert would fail all later ones. */
-function checkQuestion({ role, parts }: UIMessage): void {
-  if (role !== "user") throw new InvalidRequest('A question must have the role "user"');
-  for (const part of parts) {
-    if (part.type === "text" && typeof part.text !== "string") throw new InvalidRequest("A text part needs a text");
-    if (part.type !== "file") continue;
-    const url = typeof part.url === "string" ? part.url.slice(0, urlCheckedLength) : "";
-    const hasUrl = URL.canParse(url) && !/^data:[^,]*$/.test(url);
-    if (typeof part.mediaType !== "string" || !(hasUrl || part.providerReference)) {
-      throw new InvalidRequest("A file part needs a mediaType and an absolute url");
-    }
+/** Each request parses the whole chat, so many turns must not add up to what one body may not have. */
+function checkValues({ messages, turns }: ChatState, change: Change, { isTrusted }: TurnContext): void {
+  const history = isTrusted ? change.history?.filter((each) => typeof each !== "string") : undefined;
+  const own = valuesIn(change.message) + valuesIn(change.results);
+  if (own > limits.turnValuesMax) {
+    throw new InvalidRequest(`The message has more values than the limit of ${limits.turnValuesMax}. Send less`);
   }
+  const added = own + valuesIn(history);
+  if (added <= limits.smallTurnValuesMax) return;
+  // The state also holds the questions that edits have dropped.
+  const held = new Set([...messages, ...turns.flatMap(({ message }) => message ?? [])]);
+  if (valuesIn([...held]) + added <= limits.valuesMax) return;
+  const message = `This message is too large: a chat holds ${limits.valuesMax} values. Send less, or start a new chat.`;
+  throw new ChatError("tooLarge", { message });
 }
 
 /** Returns whether the tab is current. If it has only lost the responses to its own turns, it may still add a question. */
@@ -140,17 +159,24 @@ function checkMessages({ messages }: ChatState, request: TurnRequest): boolean {
   const { sent, question, continues } = request;
   const askedAt = messages.findLastIndex(({ role }) => role === "user");
   const last = messages.at(-1);
-  if (sent.some((message) => message !== question && isEqual(message, last) && continues === undefined)) {
-    if (askedAt === -1 || sent.some((message) => isEqual(message, messages[askedAt]))) return true;
-  }
+  // One comparison for each stored message, however often the body repeats its id.
+  const isSent = (stored: UIMessage | undefined, among: readonly UIMessage[]) =>
+    stored !== undefined &&
+    isEqual(
+      among.findLast(({ id }) => id === stored.id),
+      stored,
+    );
+  const hasLast = continues === undefined && isSent(last, question ? sent.slice(0, -1) : sent);
+  if (hasLast && (askedAt === -1 || isSent(messages[askedAt], sent))) return true;
   const end = continues === undefined ? keptBy(messages, request) : messages.length;
   const isEdit = question !== undefined && messages[end]?.id === question.id;
   const dropsUnseen = isEdit ? end < askedAt && !request.namesMessage : end <= askedAt;
-  const questions = sent.filter((each) => each.role === "user" && messages.some(({ id }) => id === each.id));
+  const storedIds = new Set(messages.map(({ id }) => id));
+  const questions = sent.filter(({ id, role }) => role === "user" && storedIds.has(id));
   const lacksQuestion = !isEdit && questions.length > 0 && questions.at(-1)?.id !== messages[askedAt]?.id;
-  const open = approvalsIn(last, "approval-requested");
+  const open = new Set(approvalsIn(last, "approval-requested"));
   const decided = continues === undefined ? [] : approvalsIn(sent.at(-1), "approval-responded");
-  if (dropsUnseen || lacksQuestion || decided.some((id) => !open.includes(id))) throw new ChatError("stale");
+  if (dropsUnseen || lacksQuestion || decided.some((id) => !open.has(id))) throw new ChatError("stale");
   return false;
 }
 
@@ -173,13 +199,15 @@ function rewritten(kept: readonly UIMessage[], sent: readonly UIMessage[], conte
   const first = context.isTrimmed ? sent.findIndex(({ id }) => id === kept[0]?.id) : 0;
   const stored = new Map(kept.map((message) => [message.id, withCallsClosed(message)]));
   const theirs = sent.slice(Math.max(first, 0)).map(withCallsClosed);
-  const sentIds = new Set(sent.map(({ id }) => id));
+  const lastAt = new Map(theirs.map(({ id }, at) => [id, at]));
   // The tab never saw an answer that was stopped before its first chunk. It stays behind its question.
   const unseenAfter = new Map<string | undefined, string>();
   for (const [at, message] of kept.entries()) {
-    if (isEmptyAnswer(message) && !sentIds.has(message.id)) unseenAfter.set(kept[at - 1]?.id, message.id);
+    if (isEmptyAnswer(message) && !lastAt.has(message.id)) unseenAfter.set(kept[at - 1]?.id, message.id);
   }
-  const history = theirs.flatMap((message) => {
+  const history = theirs.flatMap((message, at) => {
+    // One comparison for each stored message, however often the body repeats its id.
+    if (lastAt.get(message.id) !== at) return [message];
     const own = isEqual(message, stored.get(message.id)) ? message.id : message;
     const unseen = unseenAfter.get(message.id);
     return unseen === undefined ? [own] : [own, unseen];

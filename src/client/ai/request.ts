@@ -4,6 +4,7 @@
  */
 import type { UIMessage } from "ai";
 import type { ChatRecord } from "./chat-log.ts";
+import { limits } from "./limits.ts";
 import type { ListQuery } from "./list.ts";
 import { isObject } from "./values.ts";
 
@@ -76,14 +77,29 @@ export function messagesIn({ message, messages }: Body): readonly UIMessage[] {
 /** The error message for a malformed body. */
 export function problemOf(body: unknown): string | undefined {
   const { id, message, messages, chatIntent = {}, stopAnswer, readChat, listChats } = Object(body);
-  if (typeof id !== "string") return "The body must be JSON with the chat's id";
-  if (stopAnswer !== undefined) return isText(stopAnswer) ? undefined : "stopAnswer must be an answer's id";
+  const idLimit = `at most ${limits.idMaxLength} characters`;
+  if (!isId(id)) return `The body must be JSON with the chat's id, of ${idLimit}`;
+  if (stopAnswer !== undefined)
+    return isId(stopAnswer) ? undefined : `stopAnswer must be an answer's id, of ${idLimit}`;
   if (readChat !== undefined || listChats !== undefined) return undefined;
-  const { seen, after, continues, tab = "", count = 0 } = Object(chatIntent);
-  const hasIds = [seen ?? "", after ?? "", continues, tab].every(isText) && tab.length <= tabMaxLength;
-  if (!isObject(chatIntent) || !hasIds || !Number.isInteger(count)) return "chatIntent is malformed";
+  if (!isIntent(chatIntent)) return `chatIntent is malformed. Its ids have ${idLimit}, and its tab ${tabMaxLength}`;
   const sent = messages ?? [message];
-  return Array.isArray(sent) && sent.every(isMessage) ? undefined : "The body needs message or messages, with parts";
+  if (Array.isArray(sent) && sent.length > limits.messagesMax) {
+    return `The body has more messages than the limit of ${limits.messagesMax}. Send only the last one, as message`;
+  }
+  if (Array.isArray(sent) && sent.every(isMessage)) return undefined;
+  return `The body needs message or messages, with parts, and ids of ${idLimit}`;
+}
+
+function isId(value: unknown, maxLength: number = limits.idMaxLength): boolean {
+  return typeof value === "string" && value.length <= maxLength;
+}
+
+function isIntent(intent: unknown): boolean {
+  if (!isObject(intent) || Array.isArray(intent)) return false;
+  const { seen, after, continues, tab, count } = intent;
+  const hasIds = [seen, after, continues].every((id) => isId(id ?? ""));
+  return hasIds && isId(tab ?? "", tabMaxLength) && Number.isInteger(count ?? 0);
 }
 
 export function isText(value: unknown): boolean {
@@ -91,6 +107,6 @@ export function isText(value: unknown): boolean {
 }
 
 function isMessage(message: unknown): boolean {
-  const { id, parts } = Object(message);
-  return isText(id) && Array.isArray(parts) && parts.every((part) => typeof part?.type === "string");
+  const { id = "", parts } = Object(message);
+  return isId(id) && Array.isArray(parts) && parts.every((part) => typeof part?.type === "string");
 }

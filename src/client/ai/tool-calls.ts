@@ -4,6 +4,7 @@
  * @module
  */
 import { type DynamicToolUIPart, isToolUIPart, type ToolUIPart, type UIMessage, type UIMessageChunk } from "ai";
+import { isObject } from "./values.ts";
 
 export type Call = ToolUIPart | DynamicToolUIPart;
 
@@ -29,8 +30,9 @@ export function resultsFor(
   sent: UIMessage,
   { isDone, isTrusted }: { readonly isDone: boolean; readonly isTrusted: boolean },
 ): UIMessageChunk[] {
+  const sameCall = sameCalls(stored, sent);
   const resultsOf = (call: Call): UIMessageChunk[] => {
-    const theirs = sameCallIn(sent, call);
+    const theirs = sameCall(call);
     const output = theirs && !call.providerExecuted && (isDone || isTrusted) ? outputOf(theirs) : [];
     if (call.state === "approval-requested") {
       const { approved, reason } = theirs?.approval ?? {};
@@ -45,9 +47,10 @@ export function resultsFor(
 
 /** The stored message, with the decisions and outputs that a tab has not sent yet. */
 export function withUnsent(stored: UIMessage, shown: UIMessage | undefined): UIMessage {
+  const sameCall = sameCalls(stored, shown);
   const parts = stored.parts.map((part) => {
     if (!isToolUIPart(part) || !isOpen(part)) return part;
-    const theirs = sameCallIn(shown, part);
+    const theirs = sameCall(part);
     const isDecided = part.state === "approval-requested" && theirs?.state === "approval-responded";
     return theirs && (isDecided || outputOf(theirs).length > 0) ? theirs : part;
   });
@@ -56,7 +59,9 @@ export function withUnsent(stored: UIMessage, shown: UIMessage | undefined): UIM
 
 /** The ids of the approvals in this state. */
 export function approvalsIn(message: UIMessage | undefined, state: Call["state"]): string[] {
-  return callsOf(message).flatMap((call) => (call.state === state && call.approval ? [call.approval.id] : []));
+  return callsOf(message).flatMap((call) =>
+    call.state === state && typeof call.approval?.id === "string" ? call.approval.id : [],
+  );
 }
 
 /** A call whose input is incomplete is not open: the model never sees it. */
@@ -67,18 +72,23 @@ function isOpen(call: Call): boolean {
 
 function closed(call: Call): Call {
   const { approval } = call;
-  if (approval === undefined || approval?.approved) {
+  if (!isObject(approval) || approval.approved) {
     const { output: _, preliminary: __, ...rest } = Object(call);
     return { ...rest, state: "output-error", errorText };
   }
-  const denial = approval?.approved === false ? approval : { ...approval, approved: false, reason };
+  const denial = approval.approved === false ? approval : { ...approval, approved: false, reason };
   return { ...call, state: "output-denied", approval: denial } as Call;
 }
 
-/** Some models use the same call id in each step. */
-function sameCallIn(message: UIMessage | undefined, { toolCallId, approval }: Call): Call | undefined {
-  const call = callsOf(message).findLast((each) => each.toolCallId === toolCallId);
-  return call?.approval && call.approval.id !== approval?.id ? undefined : call;
+/** Returns a function that finds the page's version of a stored call. Some models use the same call id in each step. */
+function sameCalls(stored: UIMessage, sent: UIMessage | undefined): (call: Call) => Call | undefined {
+  const ids = new Set(callsOf(stored).map(({ toolCallId }) => toolCallId));
+  const byId = new Map<string, Call>();
+  for (const call of callsOf(sent)) if (ids.has(call.toolCallId)) byId.set(call.toolCallId, call);
+  return ({ toolCallId, approval }) => {
+    const call = byId.get(toolCallId);
+    return isObject(call?.approval) && (call.approval.id ?? undefined) !== approval?.id ? undefined : call;
+  };
 }
 
 function decision({ approval }: { approval: { id: string } }, approved: boolean, reason?: unknown): UIMessageChunk {
@@ -88,8 +98,11 @@ function decision({ approval }: { approval: { id: string } }, approved: boolean,
 
 function outputOf(call: Call, { mayDeny = false } = {}): UIMessageChunk[] {
   const { toolCallId } = call;
-  if (call.state === "output-error") return [{ type: "tool-output-error", toolCallId, errorText: `${call.errorText}` }];
+  if (call.state === "output-error") {
+    const errorText = typeof call.errorText === "string" ? call.errorText : "The tool has failed.";
+    return [{ type: "tool-output-error", toolCallId, errorText }];
+  }
   if (call.state === "output-denied" && mayDeny) return [{ type: "tool-output-denied", toolCallId }];
-  if (call.state !== "output-available" || call.preliminary) return [];
+  if (call.state !== "output-available" || call.preliminary === true) return [];
   return [{ type: "tool-output-available", toolCallId, output: call.output }];
 }

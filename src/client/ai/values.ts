@@ -7,14 +7,33 @@
 export function copyOf<Value>(value: Value): Value {
   if (Array.isArray(value)) return value.map(copyOf) as Value;
   if (!isObject(value)) return value;
-  return Object.fromEntries(Object.entries(value).map(([key, each]) => [key, copyOf(each)])) as Value;
+  const copy: Record<string, unknown> = { ...value };
+  for (const key in copy) if (isObject(copy[key])) copy[key] = copyOf(copy[key]);
+  return copy as Value;
 }
 
-/** Ignores the order of fields, and fields that are undefined. */
+/** Ignores the order of fields, and fields that are undefined. It may take time for the size of either value. */
 export function isEqual(a: unknown, b: unknown): boolean {
   if (a === b) return true;
-  if (!isObject(a) || !isObject(b) || Array.isArray(a) !== Array.isArray(b)) return false;
-  return Object.keys({ ...a, ...b }).every((key) => isEqual(a[key], b[key]));
+  if (Array.isArray(a)) return Array.isArray(b) && a.length === b.length && a.every((each, at) => isEqual(each, b[at]));
+  if (!isObject(a) || !isObject(b) || Array.isArray(b)) return false;
+  for (const key in a) if (!isEqual(a[key], b[key])) return false;
+  for (const key in b) if (b[key] !== undefined && !Object.hasOwn(a, key)) return false;
+  return true;
+}
+
+/** The number of values inside a value. An empty array or object counts as if it had one, as in the body's scan. */
+export function valuesIn(value: unknown): number {
+  let count = 0;
+  // No recursion: a stored message may have any depth.
+  for (const open = [value]; open.length > 0; ) {
+    const next = open.pop();
+    if (!isObject(next)) continue;
+    const children = Array.isArray(next) ? next : Object.values(next);
+    count += children.length || 1;
+    for (const child of children) if (isObject(child)) open.push(child);
+  }
+  return count;
 }
 
 export function isObject(value: unknown): value is Record<string, unknown> {

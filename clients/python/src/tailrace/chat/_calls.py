@@ -25,8 +25,9 @@ def approval_of(call: Json) -> Json:
     return approval if isinstance(approval, dict) else {}
 
 
-def approvals_in(message: Json | None, state: str) -> list[object]:
-    return [approval_of(call).get("id") for call in calls_of(message) if call.get("state") == state]
+def approvals_in(message: Json | None, state: str) -> list[str]:
+    ids = (approval_of(call).get("id") for call in calls_of(message) if call.get("state") == state)
+    return [one for one in ids if isinstance(one, str)]
 
 
 def with_calls_closed(message: Json) -> Json:
@@ -42,8 +43,10 @@ def results_for(stored: Json, sent: Json, *, is_done: bool) -> list[Json]:
         is_done: Whether the last answer has ended normally. Otherwise an open call may be the backend's own.
     """
     results: list[Json] = []
+    # Some models use the same call id in each step.
+    by_id = {call["toolCallId"]: call for call in calls_of(sent) if isinstance(call.get("toolCallId"), str)}
     for call in filter(_is_open, stored["parts"]):
-        theirs, approval = _same_call_in(sent, call), approval_of(call)
+        theirs, approval = _same_call_in(by_id, call), approval_of(call)
         if call["state"] == "approval-requested":
             approved, reason = approval_of(theirs).get("approved"), approval_of(theirs).get("reason")
             if isinstance(approved, bool):
@@ -76,19 +79,21 @@ def _closed(call: Json) -> Json:
     return call | {"state": "output-denied", "approval": denial}
 
 
-def _same_call_in(message: Json, stored: Json) -> Json:
-    """Some models use the same call id in each step. Empty if the message lacks the call."""
-    call = next((one for one in reversed(calls_of(message)) if one.get("toolCallId") == stored["toolCallId"]), {})
-    return {} if approval_of(call) and approval_of(call).get("id") != approval_of(stored).get("id") else call
+def _same_call_in(by_id: dict[str, Json], stored: Json) -> Json:
+    """Empty if the page's message lacks the call."""
+    call = by_id.get(stored["toolCallId"], {})
+    has_approval = isinstance(call.get("approval"), dict | list)
+    return {} if has_approval and approval_of(call).get("id") != approval_of(stored).get("id") else call
 
 
 def _output_of(call: Json) -> Json | None:
-    chunk = {"type": f"tool-{call.get('state')}", "toolCallId": call.get("toolCallId")}
+    chunk, error_text = {"toolCallId": call.get("toolCallId")}, call.get("errorText")
     match call.get("state"):
         case "output-error":
-            return chunk | {"errorText": str(call.get("errorText"))}
+            error_text = error_text if isinstance(error_text, str) else "The tool has failed."
+            return {"type": "tool-output-error"} | chunk | {"errorText": error_text}
         case "output-denied":
-            return chunk
-        case "output-available" if not call.get("preliminary"):
-            return chunk | {"output": call.get("output")}
+            return {"type": "tool-output-denied"} | chunk
+        case "output-available" if call.get("preliminary") is not True:
+            return {"type": "tool-output-available"} | chunk | ({"output": call["output"]} if "output" in call else {})
     return None

@@ -1,29 +1,28 @@
 """The route that starts and stops answers, and reads a store for the page."""
 
 import asyncio
-import json
 import re
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any
 
-from starlette.requests import ClientDisconnect, Request
+from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response, StreamingResponse
 
 from .._errors import Json
 from ._answer import AnswerWriter
+from ._body import read_json
 from ._chat import Chat, discard, logged, logger
 from ._chats import Chats
-from ._errors import BadRequestError, ChatError, chat_error_of, too_large
+from ._errors import BadRequestError, ChatError, chat_error_of
+from ._limits import ID_MAX_LENGTH
 from ._records import ChatKey
-from ._request import TurnRequest
+from ._request import TurnRequest, is_id
 from ._store_requests import read_store
 from ._turn import add_turn, clean_up, prompt_of
 from ._values import dumps, present
 
 _KEEP_ALIVE_S = 5
-_BODY_EXTRA_BYTES = 1 << 20
-_BODY_MAX_DEPTH = 100
 _TRANSIENT_KEPT_S = 2
 """Transient data doesn't move, so tabs get this long to read it."""
 _EVENT_HEADERS = {"cache-control": "no-store, no-transform", "x-accel-buffering": "no"}
@@ -44,13 +43,16 @@ Answer = Callable[[Turn], AsyncIterable[Any] | Awaitable[AsyncIterable[Any]]]
 _Respond = Callable[[Response], None]
 
 
-async def handle_chat(request: Request, chats: Chats, *, prefix: str, answer: Answer) -> Response:
+async def handle_chat(
+    request: Request, chats: Chats, *, prefix: str, answer: Answer, trust_parts: bool = False
+) -> Response:
     """Responds to a request of the page's `TailraceChatTransport`. Check the user's session first.
 
     Args:
         prefix: The signed-in user's prefix, such as `users/alice/`.
         answer: Yields the SDK's `UIMessageChunk`s, as dicts or Pydantic models. It runs once for a request and its
             retries, and outlasts the request. A stop cancels it.
+        trust_parts: Keeps a question's options for the provider, file references, other URLs and other parts.
     """
     if request.method != "POST":
         return PlainTextResponse("Use POST", 405, {"allow": "POST"})
@@ -59,27 +61,32 @@ async def handle_chat(request: Request, chats: Chats, *, prefix: str, answer: An
         return PlainTextResponse("The content type must be application/json", 415)
     response: asyncio.Future[Response] = asyncio.get_running_loop().create_future()
     # The server may cancel this task when the page disconnects.
-    work = chats._backend.client._nodes.spawn(_serve(request, chats, prefix, answer, response))
+    work = chats._backend.client._nodes.spawn(_serve(request, chats, prefix, answer, trust_parts, response))
     either: list[asyncio.Future[Any]] = [response, work]
     await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
     return response.result() if response.done() else _response_to(ChatError("unavailable"))
 
 
 async def _serve(
-    request: Request, chats: Chats, prefix: str, answer: Answer, response: "asyncio.Future[Response]"
+    request: Request, chats: Chats, prefix: str, answer: Answer, trust_parts: bool, response: "asyncio.Future[Response]"
 ) -> ChatError | None:
     """Sets the response, and may work on after that. Returns the failure of that work."""
     backend = chats._backend
     try:
         with backend.admission.request(prefix) as hold:
-            body, body_bytes = await _body_of(request, backend.chat_max_bytes, hold)
+            body, body_bytes = await read_json(request.stream(), hold, backend.chat_max_bytes)
+            if not isinstance(body, dict) or not is_id(body.get("id")):
+                raise BadRequestError(
+                    f"The body must be JSON with the chat's id, of at most {ID_MAX_LENGTH} characters"
+                )
             chat = Chat(backend, ChatKey(prefix, body["id"]), lambda size: hold(body_bytes + size))
             if "stopAnswer" in body:
                 await _stop(chat, body["stopAnswer"], response.set_result)
             elif "readChat" in body or "listChats" in body:
                 response.set_result(_json(await read_store(chat, body)))
             else:
-                await _ask(chat, body, request.headers.get("idempotency-key"), answer, response.set_result)
+                key = request.headers.get("idempotency-key")
+                await _ask(chat, body, key, answer, response.set_result, trust_parts=trust_parts)
     except Exception as cause:
         error = chat_error_of(cause)
         # Several devices are no fault.
@@ -91,35 +98,9 @@ async def _serve(
     return None
 
 
-async def _body_of(request: Request, chat_max_bytes: int, hold: Callable[[int], None]) -> tuple[Json, int]:
-    data = bytearray()
-    try:
-        async for chunk in request.stream():
-            data += chunk
-            # A body with the whole history of a full chat still gets its proper error.
-            if len(data) > chat_max_bytes + _BODY_EXTRA_BYTES:
-                raise too_large(chat_max_bytes)
-            hold(len(data))
-        body = json.loads(data)
-        _check_storable(body, _BODY_MAX_DEPTH)
-    except (ValueError, RecursionError, ClientDisconnect):
-        body = None
-    if not isinstance(body, dict) or not isinstance(body.get("id"), str):
-        raise BadRequestError(f"The body must be JSON with the chat's id, nested at most {_BODY_MAX_DEPTH} deep")
-    return body, len(data)
-
-
-def _check_storable(value: Any, depth: int) -> None:
-    if depth == 0 or (isinstance(value, float) and value - value != 0):
-        raise ValueError("The value is nested too deep, or is not a finite number")
-    if isinstance(value, dict | list):
-        for each in value.values() if isinstance(value, dict) else value:
-            _check_storable(each, depth - 1)
-
-
 async def _stop(chat: Chat, answer_id: Any, respond: _Respond) -> None:
-    if not isinstance(answer_id, str):
-        raise BadRequestError("stopAnswer must be an answer's id")
+    if not is_id(answer_id):
+        raise BadRequestError(f"stopAnswer must be an answer's id, of at most {ID_MAX_LENGTH} characters")
     await chat.stop(answer_id)
     respond(_events(None))
     # The answer's writer may be dead.
@@ -127,10 +108,14 @@ async def _stop(chat: Chat, answer_id: Any, respond: _Respond) -> None:
         await chat.move_answer()
 
 
-async def _ask(chat: Chat, body: Json, key: str | None, answer: Answer, respond: _Respond) -> None:
+async def _ask(
+    chat: Chat, body: Json, key: str | None, answer: Answer, respond: _Respond, *, trust_parts: bool
+) -> None:
     if key and "chatIntent" not in body:
         raise ChatError("failed", "This page is from version 0.3. Reload it.")
-    request, writer = TurnRequest(body, key), AnswerWriter(chat)
+    # Parsing and hashing a large body each take a while.
+    await asyncio.sleep(0)
+    request, writer = TurnRequest(body, key, trusts_parts=trust_parts), AnswerWriter(chat)
     try:
         stored, messages = await chat.change(lambda state: add_turn(chat, state, request, writer))
     except BaseException as error:

@@ -1,16 +1,18 @@
 """Decides what a request does to a chat. A page contributes one question, or the results of open tool calls."""
 
 import hashlib
-import re
 from typing import Any
 
 from .._errors import Json
 from ._calls import approval_of, approvals_in, calls_of, last_step_of, results_for
 from ._errors import BadRequestError, ChatError
+from ._limits import ID_MAX_LENGTH, MESSAGES_MAX, SMALL_TURN_VALUES_MAX, TURN_VALUES_MAX, VALUES_MAX
+from ._question import question_of
 from ._state import State, StoredTurn, index_of
-from ._values import dumps, new_id, present
+from ._values import dumps, new_id, present, utf16_length, values_in
 
 _TAB_MAX_LENGTH = 64
+_ID_LIMIT = f"at most {ID_MAX_LENGTH} characters"
 _ABSENT: Any = object()
 """The protocol tells an absent field from null."""
 
@@ -18,11 +20,15 @@ _ABSENT: Any = object()
 class TurnRequest:
     """Raises BadRequestError for a malformed body."""
 
-    def __init__(self, body: Json, key: str | None = None) -> None:
+    def __init__(self, body: Json, key: str | None = None, *, trusts_parts: bool = False) -> None:
+        self._trusts_parts = trusts_parts
         has_list = body.get("messages") is not None
         given = body["messages"] if has_list else [body.get("message")]
+        if isinstance(given, list) and len(given) > MESSAGES_MAX:
+            hint = "Send only the last one, as message"
+            raise BadRequestError(f"The body has more messages than the limit of {MESSAGES_MAX}. {hint}")
         if not isinstance(given, list) or not all(map(_is_message, given)):
-            raise BadRequestError("The body needs message or messages, with parts")
+            raise BadRequestError(f"The body needs message or messages, with parts, and ids of {_ID_LIMIT}")
         self._sent: list[Json] = [one if "id" in one else one | {"id": new_id()} for one in given]
         intent = body.get("chatIntent", _ABSENT)
         if intent is _ABSENT:
@@ -60,18 +66,22 @@ class TurnRequest:
 
     def change_of(self, state: State) -> Json:
         """The fields of the turn's entry. The state includes the last answer, even if that has not moved."""
-        if self._question:
-            _check_question(self._question)
+        message = self._question and question_of(self._question, trusts_parts=self._trusts_parts)
+        change = self._decide(state, message)
+        _check_values(state, change)
+        return change
+
+    def _decide(self, state: State, message: Json | None) -> Json:
         messages = state.messages
         if not state.has_history:
             if (isinstance(self._seen, str) and not state.turns) or self.continues is not None:
                 raise ChatError("gone")
-            return present({"history": [], "message": self._question})
+            return present({"history": [], "message": message})
         if self._lacks_messages(messages) if self._seen is _ABSENT else self._lacks_turns(state):
             raise ChatError("stale")
         if self.continues is None:
             dropped = messages[self._count_kept(messages) :]
-            return present({"replaces": dropped[0]["id"] if dropped else None, "message": self._question})
+            return present({"replaces": dropped[0]["id"] if dropped else None, "message": message})
         last = messages[-1] if messages else {}
         if last.get("role") != "assistant" or not last["id"] == self._sent[-1]["id"] == self.continues:
             raise ChatError("stale")
@@ -92,8 +102,8 @@ class TurnRequest:
         """For a tab that has not loaded the chat from its log."""
         question, last = self._question, messages[-1] if messages else None
         asked_at = max((at for at, one in enumerate(messages) if one.get("role") == "user"), default=-1)
-        has_last = self.continues is None and any(one is not question and one == last for one in self._sent)
-        if has_last and (asked_at == -1 or messages[asked_at] in self._sent):
+        has_last = self.continues is None and _has(self._sent[:-1] if question else self._sent, last)
+        if has_last and (asked_at == -1 or _has(self._sent, messages[asked_at])):
             return False
         end = self._count_kept(messages) if self.continues is None else len(messages)
         if question and end < len(messages) and messages[end]["id"] == question["id"]:
@@ -102,7 +112,7 @@ class TurnRequest:
         known = [one["id"] for one in self._sent if one.get("role") == "user" and one["id"] in stored_ids]
         lacks_question = bool(known) and (asked_at == -1 or known[-1] != messages[asked_at]["id"])
         decided = [] if self.continues is None else approvals_in(self._sent[-1], "approval-responded")
-        open_ids = approvals_in(last, "approval-requested")
+        open_ids = set(approvals_in(last, "approval-requested"))
         return end <= asked_at or lacks_question or any(one not in open_ids for one in decided)
 
     def _count_kept(self, messages: tuple[Json, ...]) -> int:
@@ -118,9 +128,18 @@ class TurnRequest:
         return next((at for at in later if messages[at].get("role") in roles), len(messages))
 
 
+def is_id(value: Any, max_length: int = ID_MAX_LENGTH) -> bool:
+    return isinstance(value, str) and len(value) <= max_length and utf16_length(value) <= max_length
+
+
+def _has(sent: list[Json], stored: Json | None) -> bool:
+    """One comparison, however often the body repeats the id."""
+    return stored is not None and stored == next((one for one in reversed(sent) if one["id"] == stored["id"]), None)
+
+
 def _is_message(message: Any) -> bool:
     match message:
-        case {"parts": list(parts)} if isinstance(message.get("id", ""), str):
+        case {"parts": list(parts)} if is_id(message.get("id", "")):
             return all(isinstance(part, dict) and isinstance(part.get("type"), str) for part in parts)
     return False
 
@@ -135,22 +154,20 @@ def _intent_of(sent: list[Json], body: Json) -> Json:
 
 
 def _check_intent(intent: Any) -> None:
-    has_ids = isinstance(intent, dict) and all(
-        isinstance(intent.get(name), str | None) for name in ("seen", "after", "continues", "tab")
-    )
-    if not has_ids or len(intent.get("tab") or "") > _TAB_MAX_LENGTH:
-        raise BadRequestError("chatIntent is malformed")
+    if isinstance(intent, dict):
+        seen, after, continues, tab, count = map(intent.get, ("seen", "after", "continues", "tab", "count"))
+        has_ids = all(one is None or is_id(one) for one in (seen, after, continues))
+        has_count = count is None or type(count) is int or (isinstance(count, float) and count.is_integer())
+        if has_ids and has_count and (tab is None or is_id(tab, _TAB_MAX_LENGTH)):
+            return
+    raise BadRequestError(f"chatIntent is malformed. Its ids have {_ID_LIMIT}, and its tab {_TAB_MAX_LENGTH}")
 
 
-def _check_question(question: Json) -> None:
-    """A stored question that no model accepts would fail all later ones."""
-    if question.get("role") != "user":
-        raise BadRequestError('A question must have the role "user"')
-    for part in question["parts"]:
-        if part["type"] == "text" and not isinstance(part.get("text"), str):
-            raise BadRequestError("A text part needs a text")
-        url = part.get("url")
-        has_url = isinstance(url, str) and re.match(r"data:[^,]*,|(?!data:)[a-zA-Z][\w+.-]*:\S", url)
-        is_file = isinstance(part.get("mediaType"), str) and (has_url or part.get("providerReference"))
-        if part["type"] == "file" and not is_file:
-            raise BadRequestError("A file part needs a mediaType and an absolute url")
+def _check_values(state: State, change: Json) -> None:
+    """Each request parses the whole chat, so many turns must not add up to what one body may not have."""
+    added = values_in(change.get("message")) + values_in(change.get("results"))
+    if added > TURN_VALUES_MAX:
+        raise BadRequestError(f"The message has more values than the limit of {TURN_VALUES_MAX}. Send less")
+    if added > SMALL_TURN_VALUES_MAX and added + values_in(list(state.messages)) > VALUES_MAX:
+        hint = "Send less, or start a new chat."
+        raise ChatError("tooLarge", f"This message is too large: a chat holds {VALUES_MAX} values. {hint}")

@@ -1,21 +1,47 @@
 """JSON and text as JavaScript has them, because a backend in TypeScript may continue the same chat."""
 
 import json
+import re
 import secrets
 from typing import Any
 
 from .._errors import Json
+from ._stored_json import loads
 
 _PIECE_MAX_LENGTH = 192 << 10
 """A character takes at most four bytes in a piece, so a piece fits into a record of 1 MiB."""
 _TITLE_MAX_UNITS = 100
 
+_WIDE_MAX_LENGTH = 16 << 20
+"""One emoji makes each character of a string take four bytes, also those of a photo in the same JSON."""
+_ASTRAL = re.compile("[\U00010000-\U0010ffff]+")
+
 _encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
+_encode_ascii = json.JSONEncoder(allow_nan=False, separators=(",", ":")).encode
 
 
 def dumps(value: Any) -> str:
-    """Escapes only what UTF-8 can't hold: unpaired surrogates."""
+    """Escapes only what UTF-8 can't hold: unpaired surrogates. A very long result is ASCII."""
+    text = _encode_ascii(value)
+    if len(text) > _WIDE_MAX_LENGTH or "\\u" not in text:
+        return text
     return _encode(value).encode("utf-8", "backslashreplace").decode()
+
+
+def narrowed(text: str) -> bytes:
+    """A stretch of JSON in Latin-1, with escapes for all other characters, so that it takes one byte for each."""
+    if not text.isascii():
+        text = _ASTRAL.sub(lambda match: _encode_ascii(match[0])[1:-1], text)
+    return text.encode("latin-1", "backslashreplace")
+
+
+def values_in(value: Any) -> int:
+    """The number of values inside a value. An empty array or object counts as if it had one, as in the body's scan."""
+    count, level = 0, [value]
+    while containers := [one for one in level if type(one) is dict or type(one) is list]:
+        level = [child for one in containers for child in (one.values() if type(one) is dict else one)]
+        count += len(level) + len(containers) - sum(map(bool, containers))
+    return count
 
 
 def present(fields: Json) -> Json:
@@ -57,4 +83,7 @@ def join(waiting: dict[str, list[str]], record: Json) -> Json | None:
         return record
     texts = waiting.pop(record["id"], [])
     # A trim may have deleted the first pieces.
-    return json.loads("".join(texts)) if len(texts) == record["pieces"] else None
+    if len(texts) != record["pieces"]:
+        return None
+    value: Json = loads("".join([text if text.isascii() else narrowed(text).decode("latin-1") for text in texts]))
+    return value

@@ -8,8 +8,9 @@ export async function openDatabase(connectionString: string, cluster: ReturnType
   const { Pool } = await import("pg").catch((cause) => {
     throw new Error("DATABASE_URL needs the package pg. Run: npm install pg", { cause });
   });
-  // Without a listener, a restart of the database would end this process.
-  const pool = new Pool({ connectionString }).on("error", ({ message }) => console.error(message));
+  // Without the timeouts, a request waits forever for a database that doesn't answer.
+  const pool = new Pool({ connectionString, connectionTimeoutMillis: 10_000, query_timeout: 60_000 });
+  pool.on("error", ({ message }) => console.error(message));
   const store = postgresStore(pool);
   await store.createTable();
 

@@ -1,13 +1,16 @@
 import { Chat } from "@ai-sdk/react";
 import { lastAssistantMessageIsCompleteWithApprovalResponses as sendAutomaticallyWhen } from "ai";
-import { StrictMode, useCallback, useEffect, useState } from "react";
+import { StrictMode, useCallback, useEffect, useRef, useState } from "react";
 import { createRoot } from "react-dom/client";
 import { Conversation } from "./conversation.tsx";
 import type { Message } from "./message.tsx";
 import { openSession, type Session } from "./session.ts";
 import { namePattern, signInAs } from "./stub-sign-in.ts";
 
-const chatsPerPage = 50;
+const chatsPerClick = 50;
+const chatsPerRequestMax = 1_000;
+
+type List = { chats: { id: string; title: string }[]; hasOlder: boolean };
 
 const root = createRoot(document.body);
 openSession().then(
@@ -17,11 +20,14 @@ openSession().then(
 
 function App({ user, model, transport }: Session) {
   const [chat, setChat] = useState<Chat<Message>>();
-  const [chats, setChats] = useState<readonly { id: string; title: string }[]>([]);
-  const [limit, setLimit] = useState(chatsPerPage);
+  const [{ chats, hasOlder }, setList] = useState<List>({ chats: [], hasOlder: false });
+  const [count, setCount] = useState(chatsPerClick);
+  const latestList = useRef<Promise<List>>(undefined);
   const listChats = useCallback(() => {
-    transport.list({ limit, renew: false }).then((page) => setChats(page.chats), console.error);
-  }, [transport, limit]);
+    const listing = listUpTo(count, transport);
+    latestList.current = listing;
+    listing.then((list) => latestList.current === listing && setList(list), console.error);
+  }, [transport, count]);
 
   useEffect(() => {
     async function openChat() {
@@ -55,8 +61,8 @@ function App({ user, model, transport }: Session) {
             {title}
           </a>
         ))}
-        {chats.length === limit && (
-          <button type="button" onClick={() => setLimit(limit + chatsPerPage)}>
+        {hasOlder && (
+          <button type="button" onClick={() => setCount(count + chatsPerClick)}>
             Older chats
           </button>
         )}
@@ -67,6 +73,19 @@ function App({ user, model, transport }: Session) {
       </main>
     </div>
   );
+}
+
+/** Starts at the top each time, because a question moves its chat there. */
+async function listUpTo(count: number, transport: Session["transport"]): Promise<List> {
+  const chats: List["chats"] = [];
+  let pageToken: string | undefined;
+  do {
+    const limit = Math.min(count - chats.length, chatsPerRequestMax);
+    const page = await transport.list({ order: "lastTurn", limit, pageToken, renew: false });
+    chats.push(...page.chats);
+    pageToken = page.nextPageToken;
+  } while (pageToken !== undefined && chats.length < count);
+  return { chats, hasOlder: pageToken !== undefined };
 }
 
 function Toolbar({ id, title, onRename }: { id: string; title: string; onRename: () => void }) {

@@ -5,7 +5,7 @@ import * as path from "node:path";
 import { after, before, describe, test } from "node:test";
 import { Chat } from "@ai-sdk/react";
 import { createUIMessageStream, type UIMessage } from "ai";
-import { ChatError, handleChat, TailraceChatTransport } from "../../src/client/ai/index.ts";
+import { ChatError, handleChat, postgresStore, TailraceChatTransport } from "../../src/client/ai/index.ts";
 import { connect, type Tailrace } from "../../src/client/index.ts";
 import { type Browser, chromium, type Engine, engines, firefox, webkit } from "../browser/support/engines.ts";
 import { read, root } from "../support/doc-pages.ts";
@@ -477,7 +477,7 @@ for (const [name, start, options] of [
   });
 }
 
-// This comes last, because it moves the chats of all users.
+// These come last, because they move the chats of all users.
 test("with DATABASE_URL, earlier and new chats are in Postgres, and none is in the cluster", {
   timeout,
   ...chromium.needs,
@@ -502,4 +502,36 @@ test("with DATABASE_URL, earlier and new chats are in Postgres, and none is in t
   const { chats, payments } = await phone.until(({ chats }) => chats.length > 0);
   assert.deepEqual([chats, payments], [["Count to 1", "Recall"], ["Denied"]]);
   await assertRenamesAndDeletes(devices);
+});
+
+test("the page lists more than 1,000 chats, and a continued one rises", {
+  timeout,
+  ...chromium.needs,
+  ...needsPostgres,
+}, async (t) => {
+  const { id } = await askAs("ivan");
+  const postgres = await startPostgres();
+  t.after(() => postgres.stop());
+  await postgresStore(postgres.pool).createTable();
+  await postgres.pool.query(`insert into tailrace_chats
+    select 'users/ivan/', n, 0, '', clock_timestamp(), n, '{}' from generate_series(1, 1020) n`);
+  const host = await startOnPostgres(variables(), postgres.url);
+  t.after(() => host.end("SIGKILL"));
+  await until(async () => (await streamsBelow("users/ivan/chats/")).length === 0);
+
+  const page = await openPage(chromium, host.url);
+  if ((await page.until(({ buttons }) => buttons.length > 0)).buttons.includes("Sign out"))
+    await page.press("Sign out");
+  await page.signIn("ivan");
+  for (let count = 50; count <= 1_000; count += 50) {
+    await page.until(({ chats }) => chats.length === count);
+    await page.press("Older chats");
+  }
+  const { chats, buttons } = await page.until(({ chats }) => chats.length === 1_021);
+  assert.deepEqual([chats[0], chats.at(-1), buttons.includes("Older chats")], ["1020", "Recall", false]);
+  await page.tab.evaluate(`document.querySelector('nav a[href="#${id}"]').click()`);
+  await page.untilEnded("Done");
+  await page.ask("Count to 1");
+  await page.until(({ chats }) => chats[0] === "Recall" && chats.length === 1_021);
+  await page.tab.close();
 });

@@ -41,6 +41,16 @@ export function placeOf(name: string, kind: "chat" | "answer"): ChatPlace | unde
   const pattern = kind === "chat" ? /^(.*)chats\/([\w-]+)$/ : /^(.*)answers\/([\w-]+)\/[\w-]+$/;
   const [, prefix, segment = ""] = pattern.exec(name) ?? [];
   if (prefix === undefined || /shares\/[\w-]+\/$/.test(prefix)) return undefined;
-  const chatId = decodeName(segment);
-  return chatId === undefined ? undefined : { prefix, chatId };
+  const chatId = decodeId(segment);
+  return encodeName(chatId) === segment ? { prefix, chatId } : undefined;
+}
+
+/** Unlike `decodeName`, it restores unpaired surrogates, which a page may have put into a chat's id. */
+function decodeId(segment: string): string {
+  const surrogate = (bytes: string) => {
+    const [, high = 0, low = 0] = bytes.match(/[^_]+/g)?.map((hex) => Number.parseInt(hex, 16) & 0x3f) ?? [];
+    return String.fromCharCode(0xd000 | (high << 6) | low);
+  };
+  const parts = segment.split(/(_ED_[AB][\dA-F]_[\dA-F]{2})/);
+  return parts.map((part, at) => (at % 2 ? surrogate(part) : (decodeName(part) ?? ""))).join("");
 }

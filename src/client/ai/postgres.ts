@@ -4,11 +4,14 @@
  * - Each change holds the chat's advisory lock, because a chat that is being created has no row to lock.
  * - Nothing outlasts a transaction, so a pooler may run each one on another connection.
  * - Results are text, because the application may have replaced the parsers of other types.
+ * - Each read calls `random()`, because Cloudflare's pooler, Hyperdrive, caches queries without a volatile function.
  * @module
  */
 import type { UIMessage } from "ai";
 import { checkWhole } from "../common/arguments.ts";
 import { ChatError } from "./chat-error.ts";
+import { invalidPageToken, listMaxChats, noTurnPattern } from "./last-turn.ts";
+import type { ChatList, ListQuery } from "./list.ts";
 import type { ChatKey, ChatStore } from "./store.ts";
 
 interface Queryable {
@@ -42,12 +45,16 @@ export interface PostgresStoreOptions<Client extends PostgresClient = PostgresCl
 export interface PostgresStore extends ChatStore {
   /** Creates the table and its index, unless the table exists. Several backends may call it at once. */
   createTable(): Promise<void>;
+  listByLastTurn: ChatStore["list"];
 }
 
 /** A page of records ends with the one that reaches this size. */
 const pageMaxBytes = 1 << 20;
 const pageMaxRecords = 1_000;
-const listMaxChats = 1_000;
+/** Enough for any record's header and type. PostgreSQL then loads only the start of a large record. */
+const recordStartLength = 4_096;
+/** The roles in which Supabase's data API runs the queries of pages. */
+const apiRoles = "'anon', 'authenticated'";
 /** How long a frozen backend can keep a chat locked. */
 const transactionIdleMaxMs = 20_000;
 const lockWaitMaxMs = 30_000;
@@ -65,7 +72,9 @@ export function postgresStore<Client extends PostgresClient = PostgresClient>(
     createTable: () =>
       inTransaction(pool, [], async (client) => {
         // Even with "if not exists", the statements would need the owner's rights, and block writers.
-        if ((await client.query("select where to_regclass($1) is not null", [table])).rows.length > 0) return;
+        // Opening `pg_class` makes the session forget that the table was missing before the wait for the lock.
+        const found = await client.query("select random() from pg_class where oid = to_regclass($1)", [table]);
+        if (found.rows.length > 0) return;
         await client.query(`
           create table if not exists ${table} (
             owner text collate "C",
@@ -77,7 +86,14 @@ export function postgresStore<Client extends PostgresClient = PostgresClient>(
             record text not null,
             primary key (owner, chat, position)
           );
-          create index if not exists ${index} on ${table} (owner, created, chat) where position = 0;`);
+          create index if not exists ${index} on ${table} (owner, created, chat) where position = 0;
+          do $$ declare api text := (select string_agg(rolname, ', ') from pg_roles where rolname in (${apiRoles}));
+          begin
+            if api is null then return; end if;
+            execute 'revoke all on ${table} from ' || api;
+            alter table ${table} enable row level security;
+            create policy backends on ${table} using (current_user not in (${apiRoles}));
+          end $$`);
       }),
 
     read: (chat, from) => readRecords(pool, table, chat, from),
@@ -99,25 +115,9 @@ export function postgresStore<Client extends PostgresClient = PostgresClient>(
         return true;
       }),
 
-    async list(owner, { limit, pageToken }) {
-      checkWhole(limit, "limit", { min: 1, max: listMaxChats });
-      const after = "and (created, chat) < (timestamptz 'epoch' + $3::bigint * interval '1 microsecond', $4)";
-      const result = await pool.query(
-        `select chat, (extract(epoch from created) * 1000000)::bigint::text as micros,
-           (select title from ${table} where owner = $1 and chat = first_row.chat order by position desc limit 1)
-         from ${table} first_row where owner = $1 and position = 0 ${pageToken ? after : ""}
-         order by created desc, chat desc limit $2`,
-        [escaped(owner), limit + 1, ...(pageToken ? parsePageToken(pageToken) : [])],
-      );
-      const rows = result.rows as Record<"chat" | "micros" | "title", string>[];
-      const chats = rows.slice(0, limit).map(({ chat, micros, title }) => ({
-        id: unescaped(chat),
-        title: unescaped(title),
-        created: new Date(Number(micros) / 1000),
-      }));
-      const last = rows.length > limit ? rows[limit - 1] : undefined;
-      return { chats, nextPageToken: last && `${last.micros}:${last.chat}` };
-    },
+    list: (owner, page) => listRows(pool, table, owner, { ...page, order: "newest" }),
+
+    listByLastTurn: (owner, page) => listRows(pool, table, owner, { ...page, order: "lastTurn" }),
 
     delete: (chat) =>
       inTransaction(pool, keyOf(chat), async (client) => {
@@ -183,7 +183,7 @@ async function* readRecords(pool: Queryable, table: string, chat: ChatKey, from:
   for (let offset = from; ; ) {
     // `octet_length` doesn't load a large value.
     const result = await pool.query(
-      `select record,
+      `select record, random(),
          (select tag from ${ofChat} and position = 0) as "firstTag",
          (select max(position)::text from ${ofChat}) as "lastOffset"
        from (
@@ -202,10 +202,39 @@ async function* readRecords(pool: Queryable, table: string, chat: ChatKey, from:
   }
 }
 
-function parsePageToken(token: string): [micros: string, chat: string] {
-  const [, micros, chat = ""] = /^(-?\d{1,16}):(.*)$/s.exec(token) ?? [];
-  if (micros !== undefined && escaped(unescaped(chat)) === chat) return [micros, chat];
-  throw new RangeError("pageToken is invalid: pass the nextPageToken of the previous page, or none for the first page");
+/** A page token is `MICROS:CHAT`, after a `t` in the order of the last turn. */
+async function listRows(pool: Queryable, table: string, owner: string, query: ListQuery): Promise<ChatList> {
+  const { limit, pageToken, order } = query;
+  checkWhole(limit, "limit", { min: 1, max: listMaxChats });
+  const ofChat = `${table} where owner = $1 and chat = listed.chat`;
+  // No index has this order, so the query visits the end of each of the owner's chats.
+  const lastTurn = `coalesce((select created from ${ofChat} and left(record, ${recordStartLength}) !~ $5
+    order by position desc limit 1), created)`;
+  const [time, mark, values] = order === "lastTurn" ? [lastTurn, "t", [noTurnPattern.source]] : ["created", "", []];
+  const microsOf = (column: string) => `(extract(epoch from ${column}) * 1000000)::bigint::text`;
+  const result = await pool.query(
+    `with chats as ${order === "lastTurn" ? "materialized" : ""} (
+       select chat, created, ${time} as time from ${table} listed where owner = $1 and position = 0)
+     select chat, ${microsOf("created")} as micros, ${microsOf("time")} as "timeMicros", random(),
+       (select title from ${ofChat} order by position desc limit 1)
+     from chats listed where (time, chat) < (timestamptz 'epoch' + $3::bigint * interval '1 microsecond', $4)
+     order by time desc, chat desc limit $2`,
+    [escaped(owner), limit + 1, ...parsePageToken(pageToken || `${mark}${"9".repeat(16)}:`, mark), ...values],
+  );
+  const rows = result.rows as Record<"chat" | "micros" | "timeMicros" | "title", string>[];
+  const chats = rows.slice(0, limit).map(({ chat, micros, title }) => ({
+    id: unescaped(chat),
+    title: unescaped(title),
+    created: new Date(Number(micros) / 1000),
+  }));
+  const last = rows.length > limit ? rows[limit - 1] : undefined;
+  return { chats, nextPageToken: last && `${mark}${last.timeMicros}:${last.chat}` };
+}
+
+function parsePageToken(token: string, mark: string): [micros: string, chat: string] {
+  const [, given, micros = "", chat = ""] = /^(t?)(-?\d{1,16}):([^\0\p{Cs}]{0,4096})$/u.exec(token) ?? [];
+  if (given !== mark) throw new RangeError(invalidPageToken);
+  return [micros, chat];
 }
 
 function keyOf({ owner, id }: ChatKey): string[] {

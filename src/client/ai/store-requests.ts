@@ -3,13 +3,14 @@
  * @module
  */
 import { InvalidRequest } from "./chat-error.ts";
+import { listMaxChats } from "./last-turn.ts";
+import { type ChatList, isChatOrder, type ListQuery } from "./list.ts";
 import { chatName } from "./names.ts";
 import { type Body, isText, type RecordPage } from "./request.ts";
-import { throwStoreError } from "./store.ts";
+import { type ChatStore, throwStoreError } from "./store.ts";
 import type { StoredChat } from "./stored-chat.ts";
 import { isObject } from "./values.ts";
 
-const listedChatsMax = 1_000;
 /** With one more record, a page stays below the 4.5 MB that Vercel allows for a response. */
 const pageMinLength = 1 << 20;
 
@@ -18,11 +19,7 @@ export async function readStore(chat: StoredChat, { readChat, listChats }: Body)
   if (problem) throw new InvalidRequest(problem);
   const { tailrace, store, prefix } = chat.options;
   if (store === undefined) return { store: false };
-  if (listChats && readChat === undefined) {
-    return await store.list(prefix, { limit: listChats.limit, pageToken: listChats.pageToken }).catch((error) => {
-      throw error instanceof RangeError ? new InvalidRequest(error.message) : throwStoreError(error);
-    });
-  }
+  if (listChats && readChat === undefined) return await listStore(store, prefix, listChats);
   const readPage = () =>
     chat.admitted(async (hold): Promise<RecordPage> => {
       const records: RecordPage["records"] = [];
@@ -44,12 +41,26 @@ export async function readStore(chat: StoredChat, { readChat, listChats }: Body)
   return await readPage();
 }
 
+async function listStore(store: ChatStore, owner: string, { limit, pageToken, order }: ListQuery): Promise<ChatList> {
+  const page = { limit, pageToken: pageToken || undefined };
+  try {
+    if (order !== "lastTurn" || !store.listByLastTurn) return await store.list(owner, page);
+    return { ...(await store.listByLastTurn(owner, page)), order };
+  } catch (error) {
+    throw error instanceof RangeError ? new InvalidRequest(error.message) : throwStoreError(error);
+  }
+}
+
 function problemOf({ readChat, listChats }: { readChat: unknown; listChats: unknown }): string | undefined {
   if (readChat !== undefined) {
     const { after = "0@" } = Object(readChat);
-    return isObject(readChat) && isText(after) && /^\d{1,9}@/.test(after) ? undefined : "readChat has a bad position";
+    const isValid = isObject(readChat) && !Array.isArray(readChat) && isText(after) && /^\d{1,9}@/.test(after);
+    return isValid ? undefined : "readChat must be an object, and its after must be a record's position";
   }
-  const { limit, pageToken } = Object(listChats);
-  const isValid = Number.isInteger(limit) && limit >= 1 && limit <= listedChatsMax && isText(pageToken);
-  return isValid ? undefined : `listChats needs a limit from 1 to ${listedChatsMax}, and its pageToken must be a text`;
+  const { limit, pageToken, order = "newest" } = Object(listChats);
+  if (!Number.isInteger(limit) || limit < 1 || limit > listMaxChats) {
+    return `listChats needs a limit from 1 to ${listMaxChats}`;
+  }
+  if (!isText(pageToken)) return "The pageToken of listChats must be a text";
+  return isChatOrder(order) ? undefined : 'The order of listChats must be "newest" or "lastTurn"';
 }

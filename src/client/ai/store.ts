@@ -29,6 +29,8 @@ export interface ChatStore {
   append(chat: ChatKey, offset: number, record: NewChatRecord): Promise<boolean>;
   /** The owner's chats, newest first. @throws {RangeError} for an invalid page token. */
   list(owner: string, page: { readonly limit: number; readonly pageToken?: string | undefined }): Promise<ChatList>;
+  /** Like `list`, by the last record that is neither a rename nor a piece. Without it, such lists are newest first. */
+  listByLastTurn?: ChatStore["list"] | undefined;
   delete(chat: ChatKey): Promise<void>;
 }
 

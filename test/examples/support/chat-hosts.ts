@@ -50,14 +50,15 @@ export async function startInNext(variables: Variables): Promise<Host> {
   return Object.assign(next, { url });
 }
 
-function createProject(entry: string): string {
+/** A project with the example's backend, and the file `entry` from a page of the manual. */
+export function createProject(entry: string, page = "docs/guide/web-app.md"): string {
   const folder = createWebApp();
   linkPackages(folder, ["ai"]);
   for (const name of ["assistant.ts", "backend.ts", "mock-model.ts", "stub-sign-in.ts"]) {
     fs.copyFileSync(path.join(root, "examples/ai-chat", name), path.join(folder, name));
   }
-  const code = read("docs/guide/web-app.md").split(`// ${entry}\n`)[1]?.split("```")[0];
+  const code = read(page).split(`// ${entry}\n`)[1]?.split("```")[0];
   fs.mkdirSync(path.dirname(path.join(folder, entry)), { recursive: true });
-  fs.writeFileSync(path.join(folder, entry), code ?? assert.fail(`the guide has no ${entry}`));
+  fs.writeFileSync(path.join(folder, entry), code ?? assert.fail(`${page} has no ${entry}`));
   return folder;
 }

@@ -4,7 +4,6 @@ A position is `OFFSET@TAG`. The tag tells the record from that of an earlier cha
 """
 
 import contextlib
-import json
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from dataclasses import dataclass
 from datetime import datetime
@@ -15,9 +14,14 @@ from .._errors import ConflictError, InvalidRequestError, PositionError, StreamE
 from .._reader import Position
 from .._tokens import encode_name
 from ._errors import ChatError
+from ._stored_json import loads
 from ._values import utf16_length
 
 DEFAULT_IDLE_TTL_S = 24 * 3600
+NO_TURN_PATTERN = (
+    r'^\{(?:\s*"\w+":\s*(?:"(?:[^"\\]|\\.)*"|0|\[\{"id":\s*"reload"[^\]]*\]\}\]),)*\s*"type":\s*"(?:title|piece)"'
+)
+"""Matches the start of a rename or a piece. It skips only the header and the fields for old pages, never a message."""
 Result = TypeVar("Result")
 
 
@@ -33,6 +37,10 @@ class ListedChat(NamedTuple):
     created: datetime
 
 
+ChatPage = tuple[list[ListedChat], str | None]
+"""Chats, and the next page's token."""
+
+
 @dataclass(frozen=True, slots=True)
 class NewRecord:
     text: str
@@ -46,7 +54,11 @@ class NewRecord:
 
 
 class ChatStore(Protocol):
-    """Keeps the chats of all users, each as a list of records."""
+    """Keeps the chats of all users, each as a list of records.
+
+    A store may also have `list_by_last_turn`: like `list`, by the last record that is neither a rename nor a piece.
+    Without it, such lists are newest first.
+    """
 
     def read(self, chat: ChatKey, start: int) -> AsyncIterator[str]:
         """Yields the texts from this offset on. It must see all acknowledged appends. The caller may stop early."""
@@ -56,7 +68,7 @@ class ChatStore(Protocol):
         """Returns False, and stores nothing, unless the chat has `offset` records, and ends in `previous_tag`."""
         ...
 
-    async def list(self, owner: str, limit: int, page_token: str | None) -> tuple[list[ListedChat], str | None]:
+    async def list(self, owner: str, limit: int, page_token: str | None) -> ChatPage:
         """Returns the owner's chats, newest first, and the next page's token. Raises ValueError for a bad token."""
         ...
 
@@ -176,4 +188,4 @@ def offset_after(position: str | None) -> int:
 
 
 def _tag_of(text: str) -> str:
-    return f"{utf16_length(text)}-{encode_name(json.loads(text)['answerId'])}"
+    return f"{utf16_length(text)}-{encode_name(loads(text)['answerId'])}"

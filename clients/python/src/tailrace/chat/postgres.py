@@ -3,6 +3,7 @@
 - Rows never change. A chat's first row has its creation time, and its last row has its title.
 - Each change holds the chat's advisory lock, because a chat that is being created has no row to lock.
 - Nothing outlasts a transaction, so a pooler may run each one on another connection.
+- Each read calls `random()`, because a pooler may cache queries without a volatile function.
 """
 
 import asyncio
@@ -18,7 +19,7 @@ from psycopg_pool import AsyncConnectionPool
 
 from .._errors import Json
 from ._errors import ChatError
-from ._records import ChatKey, ListedChat, NewRecord
+from ._records import NO_TURN_PATTERN, ChatKey, ChatPage, ListedChat, NewRecord
 from ._values import dumps
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
@@ -33,17 +34,29 @@ _BEGIN = [
     "set local lock_timeout = 30000",
     "set local idle_in_transaction_session_timeout = 20000",
 ]
+# Opening `pg_class` makes the session forget that the table was missing before the wait for the lock.
+_EXISTS = "select random() from pg_class where oid = to_regclass(%(name)s)"
+_API_ROLES = "'anon', 'authenticated'"
+"""The roles in which Supabase's data API runs the queries of pages."""
 _CREATE = [
-    """create table {table} (
+    """create table if not exists {table} (
          owner text collate "C", chat text collate "C", position integer, tag text not null,
          created timestamptz not null, title text not null, record text not null,
          primary key (owner, chat, position))""",
-    "create index {index} on {table} (owner, created, chat) where position = 0",
+    "create index if not exists {index} on {table} (owner, created, chat) where position = 0",
+    f"""do $$ declare api text := (select string_agg(rolname, ', ') from pg_roles where rolname in ({_API_ROLES}));
+        begin
+          if api is null then return; end if;
+          execute 'revoke all on {{table}} from ' || api;
+          alter table {{table}} enable row level security;
+          create policy backends on {{table}} using (current_user not in ({_API_ROLES}));
+        end $$""",
 ]
 _OF_CHAT = "{table} where owner = %(owner)s and chat = %(chat)s"
 # A page has at most 1,000 records, and ends with the one that reaches 1 MiB. `octet_length` loads no large value.
 _READ = f"""
-    select record, (select tag from {_OF_CHAT} and position = 0), (select max(position) from {_OF_CHAT}) from (
+    select record, (select tag from {_OF_CHAT} and position = 0), (select max(position) from {_OF_CHAT}), random()
+    from (
       select position, record, sum(octet_length(record)) over (order by position) - octet_length(record) as start
       from {_OF_CHAT} and position >= %(offset)s::bigint and position < %(offset)s::bigint + 1000
     ) sized where start < 1048576 order by position"""
@@ -53,11 +66,18 @@ _APPEND = f"""
     where %(offset)s = (select coalesce(max(position) + 1, 0) from {_OF_CHAT})
       and (%(offset)s = 0 or %(previous)s = (select tag from {_OF_CHAT} and position = %(offset)s - 1))
     returning 1"""
-_LIST = """
-    select chat, (select title from {table} where owner = %(owner)s and chat = first_row.chat
-                  order by position desc limit 1), created
-    from {table} first_row where owner = %(owner)s and position = 0 and (created, chat) < (%(created)s, %(chat)s)
-    order by created desc, chat desc limit %(limit)s"""
+_OF_LISTED = "{table} where owner = %(owner)s and chat = listed.chat"
+_FIRST_ROWS = "{table} listed where owner = %(owner)s and position = 0"
+_PAGE = f"""
+    select chat, (select title from {_OF_LISTED} order by position desc limit 1), created, time, random()
+    from chats listed where (time, chat) < (%(time)s, %(chat)s) order by time desc, chat desc limit %(limit)s"""
+_LIST = f"with chats as (select chat, created, created as time from {_FIRST_ROWS}) {_PAGE}"
+# No index has this order, so the query visits the end of each of the owner's chats. `left` loads no large value.
+_LIST_BY_LAST_TURN = f"""
+    with chats as materialized (
+      select chat, created, coalesce((select created from {_OF_LISTED} and left(record, 4096) !~ %(no_turn)s
+                                      order by position desc limit 1), created) as time
+      from {_FIRST_ROWS}) {_PAGE}"""
 
 
 class PostgresStore:
@@ -77,7 +97,7 @@ class PostgresStore:
 
         async def create(cursor: AsyncCursor[Any]) -> list[Any]:
             name = {"name": self._names["table"].as_string()}
-            if not await self._run(cursor, "select 1 where to_regclass(%(name)s) is not null", name):
+            if not await self._run(cursor, _EXISTS, name):
                 for statement in _CREATE:
                     await self._run(cursor, statement, {})
             return []
@@ -88,7 +108,7 @@ class PostgresStore:
         first_tag = None
         while True:
             rows = await self._query(_READ, _key_of(chat) | {"offset": start})
-            _, tag, last_offset = rows[0] if rows else (None, None, -1)
+            tag, last_offset = rows[0][1:3] if rows else (None, -1)
             # The chat was deleted between two pages, even if its id is in use again.
             if first_tag not in (None, tag):
                 raise ChatError("gone")
@@ -137,16 +157,26 @@ class PostgresStore:
         await cursor.execute(SQL(statement).format(**self._names), values or None, prepare=False)
         return await cursor.fetchall() if cursor.description else []
 
-    async def list(self, owner: str, limit: int, page_token: str | None) -> tuple[list[ListedChat], str | None]:
-        match = re.fullmatch(r"(-?\d{1,16}):([^\0\ud800-\udfff]*)", page_token or f"{'9' * 16}:", re.ASCII)
+    async def _list(self, statement: str, mark: str, owner: str, limit: int, page_token: str | None) -> ChatPage:
+        """A page token is `MICROS:CHAT`, after the mark of its order."""
+        token = page_token or f"{mark}{'9' * 16}:"
+        match = re.fullmatch(mark + r"(-?\d{1,16}):([^\0\ud800-\udfff]{0,4096})", token, re.ASCII)
         if match is None:
-            raise ValueError("pageToken is invalid: pass the nextPageToken of the previous page, or none for the first")
-        before = {"created": _EPOCH + int(match[1]) * _MICROSECOND, "chat": match[2]}
-        rows = await self._query(_LIST, {"owner": _escaped(owner), "limit": limit + 1} | before)
-        chats = [ListedChat(_unescaped(chat), _unescaped(title), created) for chat, title, created in rows[:limit]]
+            raise ValueError("pageToken is invalid: pass the nextPageToken of the previous page in the same order")
+        before = {"time": _EPOCH + int(match[1]) * _MICROSECOND, "chat": match[2]}
+        values = {"owner": _escaped(owner), "limit": limit + 1, "no_turn": NO_TURN_PATTERN}
+        rows = await self._query(statement, values | before)
+        chats = [ListedChat(_unescaped(chat), _unescaped(title), created) for chat, title, created, *_ in rows[:limit]]
         if len(rows) <= limit:
             return chats, None
-        return chats, f"{(chats[-1].created - _EPOCH) // _MICROSECOND}:{_escaped(chats[-1].id)}"
+        chat, _, _, time, _ = rows[limit - 1]
+        return chats, f"{mark}{(time - _EPOCH) // _MICROSECOND}:{chat}"
+
+    async def list_by_last_turn(self, owner: str, limit: int, page_token: str | None) -> ChatPage:
+        return await self._list(_LIST_BY_LAST_TURN, "t", owner, limit, page_token)
+
+    async def list(self, owner: str, limit: int, page_token: str | None) -> ChatPage:
+        return await self._list(_LIST, "", owner, limit, page_token)
 
 
 def _key_of(chat: ChatKey) -> Json:
@@ -155,6 +185,8 @@ def _key_of(chat: ChatKey) -> Json:
 
 def _escaped(text: str) -> str:
     """PostgreSQL rejects NUL and unpaired surrogates. Records are JSON, which escapes both."""
+    # JavaScript has no other form for a pair of surrogates than the character that it stands for.
+    text = text.encode("utf-16-le", "surrogatepass").decode("utf-16-le", "surrogatepass")
     return re.sub(r"[\\\0\ud800-\udfff]", lambda match: f"\\u{ord(match[0]):04x}", text)
 
 

@@ -134,6 +134,9 @@ describe("with a store", needsPostgres, () => {
         assert.equal((await app.route({ body: `{"id":"c",${fields}}` })).status, status, fields);
       }
     }
+    const idMaxLength = 255 - `${app.prefix}answers//`.length - 16;
+    assert.equal((await app.post({ id: "x".repeat(idMaxLength), readChat: {} })).status, 200);
+    assert.equal((await app.post({ id: "x".repeat(idMaxLength + 1), readChat: {} })).status, 400);
   });
 
   test("chats with NUL or unpaired surrogates in their ids move, and are listed", slow, async () => {

@@ -68,6 +68,9 @@ async def test_reads_and_lists_are_accepted_or_rejected_as_in_typescript(app):
     long_token = f'"listChats":{{"limit":1,"pageToken":"1:{"a" * 4097}"}}'
     expected = dict.fromkeys(REQUESTS["accepted"], 200) | dict.fromkeys([*REQUESTS["rejected"], long_token], 400)
     assert {fields: await status_of(app, fields) for fields in expected} == expected
+    id_max_length = 255 - len(f"{app.prefix}answers//") - 16
+    assert (await app.call(id="x" * id_max_length, readChat={})).status_code == 200
+    assert (await app.call(id="x" * (id_max_length + 1), readChat={})).status_code == 400
     app.chats = Chats(app.client)
     assert await status_of(app, '"readChat":null') == 400
 

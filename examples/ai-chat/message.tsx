@@ -14,6 +14,8 @@ export function MessageView({ message, isWriting, onDecide, onEdit }: Props) {
   const photo = message.parts.find((part) => part.type === "file");
   const payments = message.parts.filter((part) => part.type === "tool-pay");
   const text = message.parts.map((part) => (part.type === "text" ? part.text : "")).join("");
+  // An answer can end before its first word.
+  const isEmpty = message.metadata?.closeReason !== undefined && text === "" && payments.length === 0;
   // A photo that the model rejects would fail every later question, so an edit drops it.
   function edit() {
     const edited = prompt(`Ask again from here${photo ? ", without the photo" : ""}`, text);
@@ -25,7 +27,7 @@ export function MessageView({ message, isWriting, onDecide, onEdit }: Props) {
       {payments.map((call) => (
         <Payment key={call.toolCallId} call={call} onDecide={onDecide} />
       ))}
-      <p>{text}</p>
+      <p>{isEmpty ? <em>No answer</em> : text}</p>
       {message.role === "user" && (
         <button type="button" disabled={!onEdit} onClick={edit}>
           Edit

@@ -181,7 +181,7 @@ test("a model's error fails the answer, and only an error chunk's text reaches t
 
   const early = application({ answer: () => Promise.reject(new Error("no key")) });
   await early.chat.sendMessage({ text: "q" });
-  assert.deepEqual([stateOf(early.chat), early.errors.map(String)], [["failed", "q"], ["Error: no key"]]);
+  assert.deepEqual([stateOf(early.chat), early.errors.map(String)], [["failed", "q", ""], ["Error: no key"]]);
 });
 
 test("the answer of a backend that has gone is abandoned", async () => {
@@ -219,7 +219,7 @@ test("an answer that was trimmed is gone, but its chat is not", async () => {
   assert.match(String(chat.error), /This answer/);
   model.close();
   await Promise.all([ended, ...work]);
-  assert.deepEqual(await resumed(await load()), ["abandoned", "q"]);
+  assert.deepEqual(await resumed(await load()), ["abandoned", "q", ""]);
 });
 
 test("a quota is reported during an answer, and before the model is called", async () => {

@@ -11,8 +11,8 @@ import type { PageClient } from "../page-client.ts";
 import { parsePosition } from "../read/stored-record.ts";
 import { AnswerReader } from "./answer-reader.ts";
 import { ChatError, toChatError } from "./chat-error.ts";
-import { type ChatRecord, emptyLog, offsetAfter, readLog } from "./chat-log.ts";
-import { type ChatState, unmovedTurn, withAnswer } from "./chat-state.ts";
+import { type ChatLog, type ChatRecord, emptyLog, offsetAfter, readLog } from "./chat-log.ts";
+import { type ChatState, type Turn, unmovedTurn, withAnswer } from "./chat-state.ts";
 import { recordsInStream } from "./chat-stream.ts";
 import type { Answer } from "./entries.ts";
 import { answerName, type ChatPlace, chatName, liveName } from "./names.ts";
@@ -22,6 +22,15 @@ export interface PageContext extends ChatPlace {
   readonly tailrace: PageClient;
   readonly route: Route;
 }
+
+/**
+ * Where the chat is, as far as the page knows. Pages and backends are deployed apart, so the page's option may be wrong.
+ * - `cluster`: in its stream, if it exists.
+ * - `moving`: its stream is closed, as it is just before the chat moves into a store.
+ * - `emptyStore`: the backend is taken to have a store, but the chat was not seen there.
+ * - `store`: it was seen in a store.
+ */
+type Place = "cluster" | "moving" | "emptyStore" | "store";
 
 /** A writer that is alive has moved its closed answer by then. */
 const moveAfterMs = 4_000;
@@ -35,9 +44,7 @@ export class ChatReader {
   caller: Caller;
   readonly #context: PageContext;
   #log = emptyLog;
-  #isLogFromStore: boolean;
-  /** A chat's stream is closed just before the chat moves into a store. */
-  #isMoving = false;
+  #place: Place;
   /** The last answer that was read to its end. */
   #ended: { readonly answerId: string; readonly answer: Answer } | undefined;
   /** Calls share their reads. */
@@ -45,10 +52,39 @@ export class ChatReader {
   /** Set while the chat is watched. Aborts when the chat turns out to be in the other place. */
   #watching: AbortController | undefined;
 
-  constructor(context: PageContext) {
+  /** @param earlier A reader of the same chat, whose log spares this one a download. */
+  constructor(context: PageContext, earlier?: ChatReader) {
     this.#context = context;
-    this.#isLogFromStore = context.route.hasStore;
+    this.#place = context.route.hasStore ? "emptyStore" : "cluster";
     this.caller = { chatId: context.chatId };
+    if (earlier) [this.#place, this.#log, this.#ended] = [earlier.#place, earlier.#log, earlier.#ended];
+  }
+
+  get isInStore(): boolean {
+    return this.#place === "store";
+  }
+
+  /** Whether the chat is in a store that the backend lacks. */
+  get lacksStore(): boolean {
+    return (this.#place === "store" || this.#place === "moving") && !this.#context.route.hasStore;
+  }
+
+  /** A backend has said that it has stored a turn in its store. */
+  foundInStore(): void {
+    this.#moveTo("store", isStore(this.#place) ? this.#log : emptyLog);
+  }
+
+  /** The error for a chat that is nowhere. A backend without the store can't know that the page expects one. */
+  gone(error: unknown = new ChatError("gone")): unknown {
+    const { expectsStore, hasStore } = this.#context.route;
+    const message = "The backend has no store, but this page expects one. This chat is in that store, or has expired.";
+    return expectsStore && !hasStore ? new ChatError("gone", { message }) : error;
+  }
+
+  /** Finds a turn whose response has not come, and so has not told whether the backend has a store. */
+  async lastTurn(): Promise<Turn | undefined> {
+    if ((await this.#readLog()).turns.length === 0 && !isStore(this.#place)) await this.#readStore();
+    return this.#log.state.turns.at(-1);
   }
 
   /** The current chat. Its last turn has its answer unless that is running or missing. @throws {ChatError} */
@@ -119,7 +155,7 @@ export class ChatReader {
     signal.addEventListener("abort", () => clearInterval(timer));
     for (const type of ["focus", "online"]) globalThis.addEventListener?.(type, onChange, { signal });
     for (let failures = 0; !signal.aborted; await pause(backoffMs(failures++), signal)) {
-      const hasStore = this.#isLogFromStore;
+      const hasStore = isStore(this.#place);
       this.#watching = new AbortController();
       const ended = either(this.#watching.signal, signal);
       const stream = tailrace.stream((hasStore ? liveName : chatName)(this.#context), { codec: text });
@@ -130,7 +166,7 @@ export class ChatReader {
           if (!hasStore) await this.#take({ text: value, position });
           if (hasStore || JSON.parse(value).type !== "piece") onChange();
         }
-        this.#isMoving ||= !ended.aborted && route.expectsStore;
+        if (!ended.aborted && !hasStore && route.expectsStore) this.#place = "moving";
         if (!ended.aborted) await pause(moveAfterMs, ended, true).then(onChange);
         if (!ended.aborted) await pause(storePollMs, ended, true);
       } catch (error) {
@@ -139,40 +175,45 @@ export class ChatReader {
     }
   }
 
-  /** Pages and backends are deployed apart, so the chat may not be where the page expects it. */
   async #findLog(): Promise<ChatState> {
     const { route } = this.#context;
     const wasWatched = this.#watching !== undefined && this.#log.position !== undefined;
-    if (route.hasStore || (this.#isLogFromStore && this.#log.position)) await this.#readFrom("store");
-    else if ((await this.#readFrom("cluster")) || !(route.expectsStore || wasWatched)) return this.#log.state;
-    else await this.#readFrom("store").catch((error) => route.expectsStore && Promise.reject(error));
-    // Otherwise a backend that lacks the store would make a moved chat look deleted.
-    if (!route.hasStore && !(await this.#readFrom("cluster")) && this.#isMoving) throw new ChatError("unavailable");
-    return this.#log.state;
+    if (route.hasStore || this.isInStore) await this.#readStore();
+    else if ((await this.#readCluster()) || !(route.expectsStore || wasWatched)) return this.#log.state;
+    else await this.#readStore().catch((error) => route.expectsStore && Promise.reject(error));
+    if (route.hasStore || (!this.isInStore && (await this.#readCluster())) || !this.lacksStore) return this.#log.state;
+    // During a deployment, some backends may still lack the store. The chat must not look deleted.
+    throw new ChatError("unavailable", {
+      message: "This chat is in a store, but the backend has none. Try again later.",
+    });
   }
 
   /** Returns whether the chat is there. */
-  async #readFrom(place: "cluster" | "store"): Promise<boolean> {
-    const { tailrace, route } = this.#context;
-    const isStore = place === "store";
-    const known = isStore === this.#isLogFromStore ? this.#log : emptyLog;
-    const records = isStore
-      ? route.read(this.caller, known.position)
-      : recordsInStream(tailrace, chatName(this.#context)).read(known.position);
-    const log = await readLog(known, records);
-    // During a deployment, some backends may still lack the store that has the chat.
-    if (isStore && !route.hasStore && known.position) throw new ChatError("unavailable");
-    if (isStore && !route.hasStore) return false;
-    if (isStore !== this.#isLogFromStore) this.#watching?.abort();
-    this.#log = log;
-    this.#isLogFromStore = isStore;
+  async #readCluster(): Promise<boolean> {
+    const known = isStore(this.#place) ? emptyLog : this.#log;
+    const records = recordsInStream(this.#context.tailrace, chatName(this.#context));
+    const log = await readLog(known, records.read(known.position));
+    if (!this.isInStore) this.#moveTo(this.#place === "moving" ? "moving" : "cluster", log);
     return log.position !== undefined;
+  }
+
+  async #readStore(): Promise<void> {
+    const { route } = this.#context;
+    const known = isStore(this.#place) ? this.#log : emptyLog;
+    const log = await readLog(known, route.read(this.caller, known.position));
+    if (route.hasStore) this.#moveTo(log.position === undefined ? "emptyStore" : "store", log);
+  }
+
+  #moveTo(place: Place, log: ChatLog): void {
+    if (isStore(place) !== isStore(this.#place)) this.#watching?.abort();
+    this.#place = place;
+    this.#log = log;
   }
 
   /** Keeps a record that continues the log, so that a photo is downloaded once. */
   async #take(record: ChatRecord): Promise<void> {
     const known = this.#log;
-    if (this.#isLogFromStore || offsetAfter(known.position) + 1 !== offsetAfter(record.position)) return;
+    if (isStore(this.#place) || offsetAfter(known.position) + 1 !== offsetAfter(record.position)) return;
     if (parsePosition(known.position ?? record.position).streamId !== parsePosition(record.position).streamId) return;
     const log = await readLog(known, [record]);
     if (this.#log === known) this.#log = log;
@@ -182,9 +223,13 @@ export class ChatReader {
   async #moveSoon(answerId: string): Promise<void> {
     await pause(moveAfterMs, undefined, true);
     const state = await this.#readLog().catch(() => undefined);
-    const isUnmoved = state && !state.old && unmovedTurn(state)?.answerId === answerId;
+    const isUnmoved = state?.movesAnswers && unmovedTurn(state)?.answerId === answerId;
     if (isUnmoved) await this.#context.route.stop(this.caller, answerId);
   }
+}
+
+function isStore(place: Place): boolean {
+  return place === "store" || place === "emptyStore";
 }
 
 /** The history must not wait for an answer that is unavailable. Resuming waits for it, or reports why it can't. */

@@ -14,7 +14,11 @@ export type FollowedChat<Message extends UIMessage = UIMessage> = Pick<
 >;
 
 /** Returns the draft, unless the log has it or the application has removed it. */
-export function showState(chat: FollowedChat, state: ChatState, unsent: UIMessage | undefined): UIMessage | undefined {
+export function showState(
+  chat: Pick<FollowedChat, "messages">,
+  state: ChatState,
+  unsent: UIMessage | undefined,
+): UIMessage | undefined {
   const shown = new Map(chat.messages.map((message) => [message.id, message]));
   const messages = state.messages.map((stored) => {
     const own = shown.get(stored.id);

@@ -7,9 +7,11 @@ import { type ChatTransport, DefaultChatTransport, type HttpChatTransportInitOpt
 import { backoffMs, either, pause } from "../common/retry.ts";
 import { ChatError, isChatErrorReason } from "./chat-error.ts";
 import type { ChatRecord } from "./chat-log.ts";
+import type { Turn } from "./chat-state.ts";
 import type { ChatList, ListQuery } from "./list.ts";
-import { answerIdHeader, historyRequired } from "./old-format.ts";
+import { answerIdHeader, historyRequired, keyAfter } from "./old-format.ts";
 import { type Accepted, type Body, type Intent, lastStepOf, type RecordPage } from "./request.ts";
+import { isEqual } from "./values.ts";
 
 export type SendRequest = Parameters<ChatTransport<UIMessage>["sendMessages"]>[0];
 /** The request that the application's hook gets. */
@@ -20,13 +22,23 @@ export interface Asked extends Accepted {
   readonly failure: Promise<ChatError | undefined>;
 }
 
+export interface AskOptions {
+  /** The answer that the tab has read last, unless the request is a retry. */
+  readonly lastAnswerId: string | undefined;
+  /** Reads the chat's last turn. */
+  readonly lastTurn: () => Promise<Turn | undefined>;
+}
+
+/** A response that takes longer may be held by a proxy. */
+const responseWaitMs = 500;
+
 /** About a minute, which covers a deployment of the backend. */
 const stopTriesMax = 20;
 const callMaxMs = 60_000;
 
 /** Over HTTP/1.1, a browser has six connections to the backend, and a stop needs one. */
 const heldResponsesMax = 3;
-const heldResponses = new Set<ReadableStreamDefaultReader>();
+const heldResponses = new Set<AbortController>();
 
 /** For a call without messages. Hooks expect a last one. */
 const placeholder: UIMessage = { id: "", role: "user", parts: [{ type: "text", text: "" }] };
@@ -36,6 +48,8 @@ export class Route {
   readonly expectsStore: boolean;
   /** From the backend's last response. */
   hasStore: boolean;
+  /** Whether the last turn was in the log before its response came. */
+  #isBuffered = false;
   readonly #options: HttpChatTransportInitOptions<UIMessage>;
 
   constructor(options: HttpChatTransportInitOptions<UIMessage>, hasStore: boolean) {
@@ -44,8 +58,32 @@ export class Route {
     this.hasStore = hasStore;
   }
 
-  /** Resolves when the backend has stored the turn. */
-  async ask(request: SendRequest, chatIntent: Intent, key: string): Promise<Asked> {
+  /** Resolves when the backend has stored the turn. Its response says so, or else the log, if a proxy buffers that. */
+  async ask(request: SendRequest, intent: Intent, { lastAnswerId, lastTurn }: AskOptions): Promise<Asked> {
+    const key = keyAfter(intent.continues && lastAnswerId);
+    const [connection, responded] = [new AbortController(), new AbortController()];
+    const response = this.#send(request, intent, { key, signal: connection.signal }).finally(() => responded.abort());
+    const failure = response.then((asked) => asked.failure).catch(() => undefined);
+    const findInLog = async (): Promise<Accepted> => {
+      for (let tries = 0; ; tries++) {
+        await pause(tries === 0 && !this.#isBuffered ? responseWaitMs : backoffMs(tries / 3), responded.signal, true);
+        const turn = responded.signal.aborted ? undefined : await lastTurn().catch(() => undefined);
+        if (responded.signal.aborted) return await response;
+        // The response ends with its answer, so no proxy holds that of a finished turn.
+        if (turn && !turn.answer && (turn.answerId === key || isTurnOf(turn, request, intent))) return turn;
+      }
+    };
+    const { answerId, tab, store } = await Promise.race([response, findInLog()]);
+    this.#isBuffered = !responded.signal.aborted;
+    responded.abort();
+    heldResponses.add(connection);
+    for (const old of [...heldResponses].slice(0, -heldResponsesMax)) old.abort();
+    void failure.then(() => heldResponses.delete(connection));
+    return { answerId, tab, store, failure };
+  }
+
+  async #send(request: SendRequest, chatIntent: Intent, init: { key: string; signal: AbortSignal }): Promise<Asked> {
+    const { key, signal } = init;
     const last = request.messages.at(-1);
     const post = (fallback: Body["messages"]) => {
       const bodyOf = (body: Partial<Body>) => {
@@ -53,23 +91,25 @@ export class Route {
         const isCut = chatIntent.isLastStep && !messages && last && body.message === last;
         return { ...body, ...(isCut && { message: lastStepOf(last) }), messages, chatIntent };
       };
-      return this.#post(request, bodyOf, { key });
+      return this.#post(request, bodyOf, init);
     };
     // An old backend would take a missing list for an empty chat. It rejects null.
     const response = await post(request.messages.length === 0 ? [] : null).catch((error: unknown) =>
       error instanceof Error && error.message === historyRequired ? post(request.messages) : Promise.reject(error),
     );
     const reader = (response.body ?? new Blob().stream()).getReader();
+    const cancel = () => reader.cancel().catch(() => {});
+    signal.addEventListener("abort", cancel);
     const lines = linesOf(reader);
     const first = (await lines.next()).value ?? "";
     // An old backend begins with a comment.
     const accepted: Accepted | undefined = first.startsWith(":") ? { answerId: key } : eventIn(first)?.data;
     if (typeof accepted?.answerId !== "string") {
-      reader.cancel().catch(() => {});
+      void cancel();
       throw new ChatError("unavailable", { cause: new Error("The route's response is not from handleChat") });
     }
     this.hasStore = accepted.store ?? this.hasStore;
-    return { ...accepted, failure: failureIn(lines, reader) };
+    return { ...accepted, failure: failureIn(lines) };
   }
 
   /** Stops an answer, and moves it into its chat. Never rejects. */
@@ -159,6 +199,14 @@ export class Route {
   }
 }
 
+/** An earlier request of the tab may have added a turn too. The backend may have dropped fields of a question. */
+function isTurnOf({ answerId, tab, continues, message }: Turn, request: SendRequest, intent: Intent): boolean {
+  const outline = (each: UIMessage | undefined) =>
+    each?.role === "user" && [each.id, each.parts.map((part) => part.type === "text" && part.text)];
+  const isEqualQuestion = isEqual(outline(message), outline(request.messages.at(-1)));
+  return tab === intent.tab && answerId !== intent.seen && continues === intent.continues && isEqualQuestion;
+}
+
 /** Throws the backend's `ChatError`. The SDK reports all other rejections. */
 async function checked(response: Response): Promise<Response> {
   const body = await response
@@ -186,15 +234,12 @@ function eventIn(line: string): { readonly data?: Accepted; readonly errorText?:
 }
 
 /** Holds the backend's response open until it ends. A broken response says nothing: the backend may still be writing. */
-async function failureIn(lines: AsyncIterable<string>, reader: ReadableStreamDefaultReader): Asked["failure"] {
-  heldResponses.add(reader);
-  for (const old of [...heldResponses].slice(0, -heldResponsesMax)) old.cancel().catch(() => {});
+async function failureIn(lines: AsyncIterable<string>): Asked["failure"] {
   let reason: string | undefined;
   try {
     for await (const line of lines) reason ??= eventIn(line)?.errorText;
   } catch {
     // The answer's stream tells how it has ended.
   }
-  heldResponses.delete(reader);
   return isChatErrorReason(reason) ? new ChatError(reason) : undefined;
 }

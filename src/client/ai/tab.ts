@@ -9,20 +9,61 @@ import { backoffMs, pause } from "../common/retry.ts";
 import { ChatError, toChatError } from "./chat-error.ts";
 import { ChatReader, type PageContext } from "./chat-reader.ts";
 import type { ChatState, Turn } from "./chat-state.ts";
+import { isContent } from "./chunks.ts";
 import type { Answer } from "./entries.ts";
 import { type FollowedChat, keepDraftLast, showCallsClosed, showCloseReason, showState } from "./followed-chat.ts";
-import { keyAfter, lacksHistory } from "./old-format.ts";
 import { chunksOf, withoutRunning } from "./replay.ts";
 import { type Intent, intentOf } from "./request.ts";
 import type { Asked, SendRequest } from "./route.ts";
+import { CurrentChat, type EarlyEnd, holderOf, withEarlyEnd } from "./unfollowed-chat.ts";
 import { copyOf } from "./values.ts";
 
 type Chunks = ReadableStream<UIMessageChunk>;
 type ResumeRequest = Parameters<ChatTransport<UIMessage>["reconnectToStream"]>[0];
 
+/** How the `Chat`'s messages relate to the log. */
+type View =
+  /** The load has failed. */
+  | { readonly kind: "unloaded"; readonly error: ChatError }
+  /** They are the stored ones, up to this turn and its end. */
+  | { readonly kind: "stored"; readonly version: string }
+  /** They end with an accepted request, whose answer has not begun. If it never does, the log has other messages. */
+  | { readonly kind: "asked" }
+  /** They lack no earlier message, but were not compared with the log since their last change. */
+  | { readonly kind: "unchecked" }
+  /** They may lack stored messages that the application has not removed. A question then drops none. */
+  | { readonly kind: "partial" };
+
+/** What has become of the last request. Its question is a draft until the backend is known to have it. */
+type Outcome =
+  | { readonly kind: "accepted"; readonly draft?: undefined }
+  /** It is on its way, or the chat has changed since it failed. */
+  | { readonly kind: "open"; readonly draft: UIMessage | undefined }
+  /** The user may repeat it as it was. */
+  | { readonly kind: "failed"; readonly draft: UIMessage | undefined }
+  | { readonly kind: "stale"; readonly draft: UIMessage | undefined };
+
+/** The `Chat` that a request comes from. Several may share a transport, and only one has its last turn. */
+type Sender = "followed" | "current" | "outdated";
+
+/** What the tabs from one `load` share. */
+interface Loaded {
+  readonly reader: ChatReader;
+  readonly view: View;
+  readonly messages: UIMessage[];
+  /** If its answer was running, this page may be the reload of the one that asked. */
+  readonly last: Turn | undefined;
+  /** For each `seen`, the turn that one of these tabs has added to it. */
+  readonly nextTurns: Map<Intent["seen"], string>;
+  /** The tab whose request is on its way. */
+  posting?: Tab | undefined;
+}
+
 interface Reading {
   /** Whether this tab runs the answer's browser tools. */
   readonly isOwn: boolean;
+  /** Whether the log may drop the answer, and give back the messages that it was to replace. */
+  readonly mayBeUndone: boolean;
   /** The SDK starts a resumed answer empty, even if it continues this message. */
   readonly continued?: UIMessage | undefined;
   /** Set if the tab has just asked. */
@@ -36,67 +77,79 @@ const abortedWaitMaxMs = 10_000;
 /** The SDK has no public event for a change of status. */
 const busyPollMs = 50;
 
-/** `seen` in a tab whose chat has vanished. If the chat was only moved, it has no such turn, so the tab is stale. */
-const vanishedTurn = "vanished";
+/** A following tab reports a missing store after this many reads. Until then, a deployment may be under way. */
+const storeTriesMax = 5;
+
+/** `seen` if the chat has vanished, or the `Chat` is outdated. No chat has such a turn, so the tab is stale. */
+const unknownTurn = "vanished";
 
 /** Shared by all tabs, because a component may create a transport in each render. */
 let latestResume: { readonly chatId: string } | undefined;
+
+/** Reads a chat for any number of `Chat`s. Each needs its own tab, because each has seen other turns. */
+export async function loadTabs(context: PageContext): Promise<{ messages: UIMessage[]; nextTab: () => Tab }> {
+  const reader = new ChatReader(context);
+  const state = await reader.read().catch(toChatError);
+  const isFailure = state instanceof ChatError;
+  const messages = isFailure ? [] : copyOf([...state.messages]);
+  const last = isFailure ? undefined : state.turns.at(-1);
+  // A following tab must still report a chat that is missing.
+  const found: View = last ? { kind: "stored", version: versionOf(last) } : { kind: "unchecked" };
+  const view: View = isFailure ? { kind: "unloaded", error: state } : found;
+  const loaded: Loaded = { reader, view, messages, last, nextTurns: new Map() };
+  let rendered: Tab | undefined;
+  const nextTab = () => {
+    // `useChat(loaded)` takes the transport anew in each render, and a request causes one. That is still one `Chat`.
+    rendered ??= loaded.posting;
+    return rendered ?? new Tab(context, loaded);
+  };
+  return { messages, nextTab };
+}
 
 export class Tab implements ChatTransport<UIMessage> {
   readonly resumeStreamIsReplay = true;
   readonly #id = generateId();
   readonly #context: PageContext;
   readonly #reader: ChatReader;
+  readonly #loaded: Loaded | undefined;
+  readonly #current = new CurrentChat();
   #seen: Intent["seen"];
-  /** Set by `load`. If an answer was running then, this tab may be the reload of the tab that asked. */
-  #loaded: { readonly failure?: ChatError; readonly last?: Turn | undefined } | undefined;
+  #view: View;
+  #outcome: Outcome = { kind: "accepted" };
+  /** The `Chat`'s own array, as of the load or the last request. */
+  #messages: UIMessage[];
   /** The answer that was read last, and the calls of it that the SDK has run. */
   #reading: { readonly answerId: string; readonly calls: Set<string>; isResumed: boolean } | undefined;
-  /** The last question, until the backend is known to have it. */
-  #draft: UIMessage | undefined;
-  /** Why the last request has failed, until the chat gets another turn. */
-  #failure: "stale" | "other" | undefined;
   /** Questions that must not make the next request too large as well. */
   readonly #oversized = new Set<string>();
   /** Settles when the backend has responded to the last request. */
   #posted: Promise<unknown> = Promise.resolve();
   #stopped: Promise<unknown> = Promise.resolve();
   #followed: { readonly chat: FollowedChat; readonly wake: () => void } | undefined;
-  /** The last turn and its end, as the messages show them. */
-  #shown: string | undefined = versionOf(undefined);
-  /** Whether the chat may lack stored messages that the application has not removed. A question then drops none. */
-  #mayLackMessages = false;
   /** What `follow` has just read for the resume that it starts. */
   #handedOver: ChatState | ChatError | undefined;
 
-  constructor(context: PageContext) {
+  constructor(context: PageContext, loaded?: Loaded) {
     this.#context = context;
-    this.#reader = new ChatReader(context);
+    this.#reader = new ChatReader(context, loaded?.reader);
+    this.#loaded = loaded;
+    this.#view = loaded?.view ?? { kind: "stored", version: versionOf(undefined) };
+    this.#messages = loaded?.messages ?? [];
+    if (loaded && loaded.view.kind !== "unloaded") this.#seen = loaded.last?.answerId ?? null;
   }
 
   get isFollowed(): boolean {
     return this.#followed !== undefined;
   }
 
-  async load(): Promise<UIMessage[]> {
-    try {
-      const { messages, turns } = await this.#reader.read();
-      const last = turns.at(-1);
-      this.#loaded = { last };
-      this.#seen = last?.answerId ?? null;
-      this.#shown = last && versionOf(last);
-      return copyOf([...messages]);
-    } catch (error) {
-      this.#loaded = { failure: toChatError(error) };
-      this.#shown = undefined;
-      return [];
-    }
-  }
-
   readonly sendMessages = async (given: SendRequest): Promise<Chunks> => {
     const { abortSignal } = given;
     abortSignal?.throwIfAborted();
-    const posting = this.#posted.then(() => this.#post(given));
+    const sender = this.#senderOf(given);
+    if (sender !== "outdated") this.#current.mark(given.messages);
+    this.#messages = given.messages;
+    if (this.#loaded) this.#loaded.posting = this;
+    const posting = this.#posted.then(() => this.#post(given, sender));
     const posted = posting.catch(() => undefined);
     const givenUp: Promise<void> = new Promise((resolve) => {
       abortSignal?.addEventListener("abort", () => {
@@ -109,7 +162,8 @@ export class Tab implements ChatTransport<UIMessage> {
     this.#posted = ended;
     this.#followed?.wake();
     const { answerId, tab, failure } = await untilAborted(posting, abortSignal);
-    return this.#chunks(answerId, { isOwn: (tab ?? this.#id) === this.#id, failure });
+    const mayBeUndone = !isNewQuestion(given) && given.messages.at(-1)?.role === "user";
+    return this.#chunks(answerId, { isOwn: (tab ?? this.#id) === this.#id, mayBeUndone, failure });
   };
 
   /** Replays the last answer, even a finished one, unless the tab has it. Null for a new chat. */
@@ -117,16 +171,20 @@ export class Tab implements ChatTransport<UIMessage> {
     const { chatId, abortSignal } = request;
     latestResume = { chatId };
     if (request.headers || request.body || request.metadata) this.#reader.caller = request;
-    if (this.#loaded?.failure && !this.#followed) throw this.#loaded.failure;
+    if (this.#view.kind === "unloaded" && !this.#followed) throw this.#view.error;
     // `follow` must not wait here: a question could start meanwhile, and the SDK would then run two requests.
     const state = this.#handedOver ?? (await untilAborted(this.#readWhenPosted(), abortSignal));
     if (state instanceof ChatError) throw state;
     const turn = state.turns.at(-1);
-    if (turn === undefined && (this.#loaded || (this.#followed && this.#seen))) throw new ChatError("gone");
+    if (turn === undefined && (this.#loaded || (this.#followed && this.#seen))) throw this.#reader.gone();
     if (turn === undefined) return null;
     if (this.#followed) this.#show(this.#followed.chat, state);
     const { answerId, answer, continues } = turn;
-    if (answer && this.#shown === versionOf(turn) && !this.#isDue(turn)) {
+    // A replay would put the last answer behind an edit that has failed.
+    const hasFailed = !this.#followed && this.#outcome.kind === "failed" && answerId === this.#seen;
+    const isShown =
+      (hasFailed && answer && this.#restore(this.#messages, state)) || (this.#shows(turn) && !this.#isDue(turn));
+    if (answer && isShown) {
       if (answer.closeReason === "done" || answer.closeReason === "stopped") return null;
       throw errorOf(answer) ?? new ChatError("failed");
     }
@@ -142,7 +200,8 @@ export class Tab implements ChatTransport<UIMessage> {
       );
     });
     const continued = state.asked.find(({ id }) => id === continues);
-    return this.#chunks(answerId, { isOwn: this.#isOwn(turn), continued });
+    const mayBeUndone = Boolean(answer ?? state.replaced);
+    return this.#chunks(answerId, { isOwn: this.#isOwn(turn), mayBeUndone, continued });
   };
 
   /** Keeps the chat current until the signal aborts. */
@@ -152,33 +211,33 @@ export class Tab implements ChatTransport<UIMessage> {
     const followed = { chat, wake };
     this.#followed = followed;
     // An earlier `Chat` may have used this tab, so this one may not show what the tab has read.
-    if (this.#seen && this.#shown !== versionOf(this.#loaded?.last)) {
-      this.#shown = undefined;
-      this.#mayLackMessages = true;
-    }
+    if (this.#seen && !this.#shows(this.#loaded?.last)) this.#view = { kind: "partial" };
     if (this.#reading) this.#reading.isResumed = false;
     signal.addEventListener("abort", () => {
       if (this.#followed === followed) this.#followed = undefined;
       wake();
     });
     void this.#reader.watch(wake, signal);
-    const isBusy = () => chat.status === "submitted" || chat.status === "streaming";
     const resume = (state: ChatState | ChatError) => {
       this.#handedOver = state;
       void chat.resumeStream().finally(wake);
       this.#handedOver = undefined;
     };
-    if (this.#loaded?.failure && !isBusy()) resume(this.#loaded.failure);
+    if (this.#view.kind === "unloaded" && !isBusy(chat)) resume(this.#view.error);
     for (let failures = 0; !signal.aborted; ) {
-      while (isBusy() && !signal.aborted) await pause(busyPollMs, signal);
+      while (isBusy(chat) && !signal.aborted) await pause(busyPollMs, signal);
       const [posted, stopped] = [this.#posted, this.#stopped];
       await stopped;
       const state = await this.#readWhenPosted().catch(toChatError);
       // The state may be older than what the tab has done meanwhile.
-      if (signal.aborted || isBusy() || posted !== this.#posted || stopped !== this.#stopped) continue;
+      if (signal.aborted || isBusy(chat) || posted !== this.#posted || stopped !== this.#stopped) continue;
       const isFailure = state instanceof ChatError;
       if (!isFailure && this.#catchUp(chat, state)) resume(state);
       failures = isFailure ? failures + 1 : 0;
+      if (failures === storeTriesMax && this.#reader.lacksStore) {
+        this.#outdateView();
+        resume(state);
+      }
       await (isFailure && state.reason === "unavailable" ? pause(backoffMs(failures), signal) : waker.sleep());
     }
   }
@@ -188,57 +247,103 @@ export class Tab implements ChatTransport<UIMessage> {
     return await this.#reader.read();
   }
 
-  async #post(given: SendRequest): Promise<Asked> {
+  #senderOf(request: SendRequest): Sender {
+    const chat = this.#followed?.chat;
+    if (chat && isBusy(chat) && chat.messages.at(-1)?.id === request.messages.at(-1)?.id) return "followed";
+    return (chat ? this.#current.isCut(request) : this.#current.isOutdated(request)) ? "outdated" : "current";
+  }
+
+  async #post(given: SendRequest, sender: Sender): Promise<Asked> {
     const last = given.messages.at(-1);
     const messages = given.messages.filter((message) => message === last || !this.#oversized.has(message.id));
     const request = { ...given, messages };
-    if (messages.length === 1 && request.trigger === "submit-message" && !request.messageId) this.#seen ??= null;
-    const intent = this.#intentOf(request);
-    const { continues } = intent;
+    if (messages.length === 1 && isNewQuestion(request)) this.#seen ??= null;
+    const { kind, draft } = this.#outcome;
+    // A failed edit has shortened the messages. Another question must not complete that.
+    const isShortened = draft !== undefined && draft.id !== last?.id && this.#view.kind !== "unloaded";
+    if (isShortened || this.#view.kind === "asked") this.#view = { kind: "partial" };
+    const { intent, isPartial } = this.#intentOf(request, sender);
     // The failed request may have left an abandoned answer, so a retry must not derive the same key.
-    const lastId = this.#failure ? undefined : (this.#reading?.answerId ?? this.#seen ?? undefined);
+    const isRetry = kind === "failed" || kind === "stale";
+    const lastAnswerId = isRetry ? undefined : (this.#reading?.answerId ?? this.#seen ?? undefined);
+    const lastTurn = async () => (intent.seen === unknownTurn ? undefined : await this.#reader.lastTurn());
     this.#reader.caller = request;
-    this.#draft = last?.role === "user" ? last : undefined;
+    this.#outcome = { kind: "open", draft: last?.role === "user" ? last : undefined };
     try {
       // With an old backend, a request without the earlier messages would drop them from the chat.
-      if (this.#loaded?.failure) throw this.#loaded.failure;
-      const asked = await this.#context.route.ask(request, intent, keyAfter(continues && lastId));
+      if (this.#view.kind === "unloaded") throw this.#view.error;
+      const asked = await this.#context.route.ask(request, intent, { lastAnswerId, lastTurn });
       if (last) this.#oversized.delete(last.id);
-      if (this.#followed && !continues && !given.abortSignal?.aborted) showCallsClosed(this.#followed.chat);
-      this.#seen = asked.answerId;
-      this.#draft = undefined;
-      this.#shown = undefined;
-      this.#failure = undefined;
-      this.#mayLackMessages = false;
+      const mayDiffer = isPartial || (isNewQuestion(request) && this.#current.isCut(request));
+      this.#onAccepted(given, intent, asked);
+      if (mayDiffer && sender !== "followed") await this.#showPrompt(given, asked.answerId);
+      // The next question may come before `follow` has caught up.
+      else if (isPartial) this.#view = { kind: "partial" };
       return asked;
     } catch (error) {
-      const reason = error instanceof ChatError && error.reason;
-      const isOversized = (reason === "tooLarge" || reason === "quota") && request.trigger === "submit-message";
-      if (this.#draft && isOversized) this.#oversized.add(this.#draft.id);
-      if (reason === "stale") this.#shown = undefined;
-      this.#failure = reason === "stale" ? reason : "other";
-      throw error;
+      throw await this.#onRejected(given, sender, error);
+    } finally {
+      if (this.#loaded?.posting === this) this.#loaded.posting = undefined;
     }
   }
 
-  #intentOf(request: SendRequest): Intent {
+  #onAccepted({ messages, abortSignal }: SendRequest, { seen, continues }: Intent, { answerId, store }: Asked): void {
+    if (store) this.#reader.foundInStore();
+    if (this.#followed && !continues && !abortSignal?.aborted) showCallsClosed(this.#followed.chat);
+    if (seen !== unknownTurn) this.#loaded?.nextTurns.set(seen, answerId);
+    this.#current.advance(messages);
+    this.#seen = answerId;
+    this.#outcome = { kind: "accepted" };
+    this.#view = { kind: "asked" };
+  }
+
+  /** Gives a chat that isn't followed the messages that the model has got. */
+  async #showPrompt({ messages, abortSignal }: SendRequest, answerId: string): Promise<void> {
+    const state = abortSignal?.aborted ? undefined : await this.#reader.read().catch(() => undefined);
+    const isLast = state?.turns.at(-1)?.answerId === answerId && !abortSignal?.aborted;
+    const isShown = isLast && this.#restore(messages, { ...state, messages: state.asked });
+    this.#view = { kind: isShown ? "asked" : "partial" };
+  }
+
+  /** Returns the error to report. */
+  async #onRejected(request: SendRequest, sender: Sender, error: unknown): Promise<unknown> {
+    const { draft } = this.#outcome;
+    const reason = error instanceof ChatError && error.reason;
+    const isOversized = (reason === "tooLarge" || reason === "quota") && request.trigger === "submit-message";
+    if (draft && isOversized) this.#oversized.add(draft.id);
+    this.#outcome = { kind: reason === "stale" ? reason : "failed", draft };
+    if (reason === "stale") this.#outdateView();
+    // The SDK has cut the messages for an edit or a regeneration that will never happen.
+    if (reason === "stale" && draft && !isNewQuestion(request) && sender !== "followed") {
+      const state = await this.#reader.read().catch(() => undefined);
+      if (state && !request.abortSignal?.aborted) this.#restore(request.messages, state);
+    }
+    return reason === "gone" ? this.#reader.gone(error) : error;
+  }
+
+  #intentOf(request: SendRequest, sender: Sender): { intent: Intent; isPartial: boolean } {
     const { messages } = request;
     const { after, continues } = intentOf(messages, request);
-    const last = messages.at(-1);
-    // A failed edit has shortened the tab's messages. Another question must not complete that.
-    this.#mayLackMessages ||= this.#draft !== undefined && this.#draft.id !== last?.id;
-    // These may be the outdated messages of a second `Chat` with the same id and transport.
+    // Another `Chat` of this page may have added turns. A new question follows those, and any other request is stale.
+    let seen = sender === "outdated" && !isNewQuestion(request) ? unknownTurn : this.#seen;
+    for (const [before, next] of this.#loaded?.nextTurns ?? [])
+      if (before === seen && isNewQuestion(request)) seen = next;
+    const isPartial = this.#view.kind === "partial" || sender === "outdated" || seen !== this.#seen;
+    // Once it has asked, only a following tab is sure to have all messages, so only its cut may drop some.
     const loadedSeen = this.#loaded && (this.#loaded.last?.answerId ?? null);
-    const mayBeOutdated = !this.#followed && this.#seen !== undefined && this.#seen !== loadedSeen;
-    return {
-      seen: this.#seen,
-      after: last?.role === "user" && (this.#mayLackMessages || mayBeOutdated) ? undefined : after,
+    const mayCut = !isPartial && (sender === "followed" || seen === undefined || seen === loadedSeen);
+    const intent = {
+      seen,
+      after: mayCut || messages.at(-1)?.role !== "user" ? after : undefined,
       continues,
       tab: this.#id,
-      count: messages.length,
+      // A backend that trusts pages must not take a partial list for the history.
+      count: messages.length + Number(isPartial),
+      store: this.#reader.isInStore || undefined,
       // Programs from before `follow` may read the whole message in their route.
       isLastStep: (this.isFollowed && continues !== undefined && messages.length > 1) || undefined,
     };
+    return { intent, isPartial };
   }
 
   /** Without an id, the response was lost. The log tells whether the request has started an answer. */
@@ -249,6 +354,8 @@ export class Tab implements ChatTransport<UIMessage> {
     if (answerId === undefined) return;
     if (posted === this.#posted) this.#beginReading(answerId);
     await this.#context.route.stop(this.#reader.caller, answerId);
+    if (!this.#followed && posted === this.#posted && this.#view.kind === "asked")
+      await this.#onEarlyEnd(answerId, answerId);
   }
 
   /** Updates an idle chat. Returns whether it must resume, to read an answer or to get an error. */
@@ -257,28 +364,63 @@ export class Tab implements ChatTransport<UIMessage> {
     if (turn && !turn.answer) return this.#reading?.answerId !== turn.answerId || !this.#reading.isResumed;
     const isChanged = this.#show(chat, state);
     if (turn === undefined) return isChanged && Boolean(this.#loaded || this.#seen);
-    return this.#isDue(turn) || (lacksHistory(state) && this.#reading?.answerId !== turn.answerId);
+    return this.#isDue(turn) || (state.history === "elsewhere" && this.#reading?.answerId !== turn.answerId);
   }
 
-  /** Replaces the chat's messages if the log has changed, but keeps what the tab has not sent. */
+  /** Replaces a followed chat's messages if the log has changed. */
   #show(chat: FollowedChat, state: ChatState): boolean {
     const turn = state.turns.at(-1);
-    if (this.#shown === versionOf(turn) || lacksHistory(state)) return false;
-    // The user may still repeat a failed request as it was.
-    if (this.#failure === "other" && turn?.answer && turn.answerId === this.#seen) return false;
-    const draft = showState(chat, state, this.#draft);
+    const { kind } = this.#outcome;
+    const isSameTurn = turn?.answerId === this.#seen;
+    if (this.#shows(turn) || state.history === "elsewhere") return false;
+    if (kind === "failed" && turn?.answer && isSameTurn) return false;
+    const draft = this.#replaceMessages(chat, state);
     // An error remains while it explains a draft, a rejection, or the end of the last answer.
     const wasUnavailable = chat.error instanceof ChatError && chat.error.reason === "unavailable";
-    const isOutdated = turn && (wasUnavailable || turn.answerId !== this.#seen || turn.answer?.closeReason === "done");
-    if (isOutdated && !draft && (this.#failure ? this.#failure === "other" : chat.error instanceof ChatError))
+    const isOutdated = turn && (wasUnavailable || !isSameTurn || turn.answer?.closeReason === "done");
+    if (isOutdated && !draft && kind !== "stale" && (kind === "failed" || chat.error instanceof ChatError))
       chat.clearError();
-    if (this.#loaded?.failure) this.#loaded = {};
-    if (!draft || turn?.answerId !== this.#seen) this.#failure = undefined;
-    this.#draft = draft;
-    this.#seen = turn?.answerId ?? (this.#seen && vanishedTurn);
-    this.#shown = versionOf(turn);
-    this.#mayLackMessages = false;
+    this.#outcome = draft ? { kind: isSameTurn && kind !== "accepted" ? kind : "open", draft } : { kind: "accepted" };
+    this.#view = { kind: "stored", version: versionOf(turn) };
     return true;
+  }
+
+  /** Replaces the messages of a chat that isn't followed. The array may no longer be the chat's, so they stay partial. */
+  #restore(messages: UIMessage[], state: ChatState): boolean {
+    if (state.history === "elsewhere" || state.turns.length === 0 || Object.isFrozen(messages)) return false;
+    const draft = this.#replaceMessages(holderOf(messages), state);
+    if (this.#outcome.kind !== "accepted") this.#outcome = { kind: this.#outcome.kind, draft };
+    this.#view = { kind: "partial" };
+    this.#current.mark(messages);
+    return true;
+  }
+
+  /** Keeps what the tab has not sent, and returns the draft. */
+  #replaceMessages(chat: Pick<FollowedChat, "messages">, state: ChatState): UIMessage | undefined {
+    this.#seen = state.turns.at(-1)?.answerId ?? (this.#seen && unknownTurn);
+    // A restored backup may lack the later turns.
+    this.#loaded?.nextTurns.delete(this.#seen);
+    this.#current.advance(state.messages);
+    return showState(chat, state, this.#outcome.draft);
+  }
+
+  async #onEarlyEnd(answerId: string, messageId: string): Promise<EarlyEnd> {
+    const posted = this.#posted;
+    const state = await this.#reader.read().catch(() => undefined);
+    const turn = state?.turns.at(-1);
+    if (!state || turn?.answerId !== answerId || !turn.answer || turn.continues || posted !== this.#posted) return;
+    if (state.messages.at(-1)?.id === messageId) return "kept";
+    if (!state.movesAnswers || state.messages.length <= state.asked.length) return;
+    if (this.#seen === answerId || this.#seen === undefined) this.#restore(this.#messages, state);
+    return "undone";
+  }
+
+  #shows(turn: Turn | undefined): boolean {
+    return this.#view.kind === "stored" && this.#view.version === versionOf(turn);
+  }
+
+  #outdateView(): void {
+    if (this.#view.kind === "stored") this.#view = { kind: "unchecked" };
   }
 
   #isOwn({ answerId, tab }: Turn): boolean {
@@ -298,17 +440,19 @@ export class Tab implements ChatTransport<UIMessage> {
 
   #chunks(answerId: string, reading: Reading): Chunks {
     this.#beginReading(answerId).isResumed ||= !reading.failure;
-    this.#shown = undefined;
+    this.#outdateView();
     return readableOf((signal) => this.#generate(answerId, reading, signal));
   }
 
   async *#generate(answerId: string, reading: Reading, signal: AbortSignal): AsyncGenerator<UIMessageChunk, void> {
-    const { isOwn, continued, failure } = reading;
+    const { isOwn, mayBeUndone, continued, failure } = reading;
     const { calls } = this.#beginReading(answerId);
     const chat = this.#followed?.chat;
     const ranBefore = new Set(calls);
     if (continued) yield* chunksOf(copyOf(continued));
-    const chunks = this.#reader.chunks(answerId, { signal, isNew: failure !== undefined && isOwn });
+    const stored = this.#reader.chunks(answerId, { signal, isNew: failure !== undefined && isOwn });
+    const onEarlyEnd = (messageId: string) => this.#onEarlyEnd(answerId, messageId);
+    const chunks = chat ? stored : withEarlyEnd(stored, { answerId, mayBeUndone, onEarlyEnd });
     const read = () => chunks.next().catch((error: unknown) => Promise.reject(toChatError(error)));
     let messageId: string | undefined;
     let next = await read();
@@ -316,7 +460,8 @@ export class Tab implements ChatTransport<UIMessage> {
       for (; !next.done; next = await read()) {
         const chunk = copyOf(next.value);
         if (chunk.type === "start") messageId = chunk.messageId;
-        if (chunk.type === "start" && chat) keepDraftLast(chat, this.#draft, messageId);
+        if (chunk.type === "start" && chat) keepDraftLast(chat, this.#outcome.draft, messageId);
+        if (this.#view.kind === "asked" && isContent(chunk)) this.#view = { kind: "unchecked" };
         if (chunk.type === "tool-input-available") {
           calls.add(chunk.toolCallId);
           yield* chat && (!isOwn || ranBefore.has(chunk.toolCallId)) ? withoutRunning(chunk) : [chunk];
@@ -326,6 +471,7 @@ export class Tab implements ChatTransport<UIMessage> {
       await chunks.return({ chunks: [], closeReason: "stopped" });
     }
     const { closeReason } = next.value;
+    if (closeReason === "done" && this.#view.kind === "asked") this.#view = { kind: "unchecked" };
     if (closeReason === "done") return;
     if (messageId && !chat) yield { type: "message-metadata", messageMetadata: { closeReason } };
     // With this reason, the SDK doesn't continue the message automatically.
@@ -335,6 +481,15 @@ export class Tab implements ChatTransport<UIMessage> {
     const cause = errorOf(next.value) ?? (await Promise.race([failure, pause(causeWaitMaxMs, signal, true)]));
     throw cause ?? new ChatError("failed");
   }
+}
+
+function isBusy({ status }: FollowedChat): boolean {
+  return status === "submitted" || status === "streaming";
+}
+
+/** As opposed to an edit, a regeneration, a continuation or a retry. */
+function isNewQuestion({ trigger, messageId, messages }: SendRequest): boolean {
+  return trigger === "submit-message" && !messageId && messages.at(-1)?.role !== "assistant";
 }
 
 function versionOf(turn: Turn | undefined): string {

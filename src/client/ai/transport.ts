@@ -15,7 +15,7 @@ import type { PageClient } from "../page-client.ts";
 import type { FollowedChat } from "./followed-chat.ts";
 import { type ChatList, type ChatListOptions, listChats } from "./list.ts";
 import { Route } from "./route.ts";
-import { Tab } from "./tab.ts";
+import { loadTabs, Tab } from "./tab.ts";
 
 export interface TailraceChatTransportOptions<Message extends UIMessage = UIMessage>
   extends Omit<HttpChatTransportInitOptions<Message>, "prepareReconnectToStreamRequest"> {
@@ -31,6 +31,7 @@ export interface TailraceChatTransportOptions<Message extends UIMessage = UIMess
 export interface LoadedChat<Message extends UIMessage = UIMessage> {
   readonly id: string;
   readonly messages: Message[];
+  /** Each read gives a transport for one `Chat`. */
   readonly transport: ChatTransport<Message>;
 }
 
@@ -65,8 +66,14 @@ export class TailraceChatTransport<Message extends UIMessage = UIMessage> implem
 
   /** Reads an existing chat. It never rejects: `useChat` reports a failure when the chat is followed or resumed. */
   async load(id: string): Promise<LoadedChat<Message>> {
-    const transport = new Tab({ ...this.#context, chatId: id });
-    return { id, messages: (await transport.load()) as Message[], transport };
+    const { messages, nextTab } = await loadTabs({ ...this.#context, chatId: id });
+    return {
+      id,
+      messages: messages as Message[],
+      get transport() {
+        return nextTab();
+      },
+    };
   }
 
   /**

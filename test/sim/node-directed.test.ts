@@ -971,3 +971,20 @@ directed("an outage that stops a stream's move adds no age to its records", { vo
   await world.sleep(60_000);
   assert.equal(await logStart(), 1n);
 });
+
+directed("nodes that copy the catalogue again say how to go on if no leader comes", { voters: 3 }, async (stage) => {
+  const { app, scene } = stage;
+  app.feed("s", { count: 3 });
+  await Promise.all(scene.loops);
+  const corrupted = [scene.cluster.machineOf("b"), scene.cluster.machineOf("c")];
+  const intact = scene.cluster.machineOf("a");
+  // The second is corrupted after the first has joined, but before a leader has given that one a vote.
+  await Promise.all([intact, ...corrupted].map((machine) => machine.switchOff()));
+  await corrupt(stage, corrupted[0], "_meta", 0.5);
+  for (const machine of [intact, ...corrupted]) machine.switchOn();
+  await scene.world.sleep(700);
+  await corrupt(stage, corrupted[1], "_meta", 0.5);
+  corrupted[1].switchOn();
+  await scene.world.sleep(60_000);
+  for (const { advice } of corrupted) assert.match(advice, /No majority of the voters offers an intact list.*--alone/);
+});

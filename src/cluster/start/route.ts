@@ -17,6 +17,7 @@ import { NearNodes } from "../../routing/near-nodes.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import { foreignSeedsWords } from "../foreign-seeds.ts";
+import { adviseOnSlowRebuild } from "../meta-rebuild.ts";
 import { Newcomer } from "../newcomer.ts";
 import { ReadinessCheck } from "../readiness.ts";
 import { recordFoundingLevel } from "./founding-level.ts";
@@ -214,7 +215,14 @@ export function catalogueProblem({ driver }: Replicating): string | undefined {
   return `its catalogue is stopped, because it conflicts with another node's, so it leads and copies no stream. ${todo}`;
 }
 
-async function waitForLeader({ options, driver, mayServeLeaderless }: Replicating): Promise<void> {
+/** A rebuilt catalogue has no vote. If most voters have one, no leader ever comes. */
+async function waitForLeader(replicating: Replicating): Promise<void> {
+  const { options, isMetaRebuilt } = replicating;
+  const advice = isMetaRebuilt ? adviseOnSlowRebuild(options.host.clock, options.logger) : undefined;
+  await pollForLeader(replicating).finally(() => advice?.cancel());
+}
+
+async function pollForLeader({ options, driver, mayServeLeaderless }: Replicating): Promise<void> {
   const sinceMs = options.host.clock.monotonicMs();
   options.progress("waiting for a leader of the cluster");
   while (driver.core.group(metaGroup)?.commitIsCurrent !== true) {

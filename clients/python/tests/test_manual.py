@@ -2,13 +2,15 @@
 
 import asyncio
 import functools
+import os
 import re
 import socket
+import sys
 from types import SimpleNamespace
 
 import httpx
 import uvicorn
-from conftest import ROOT, until
+from conftest import ROOT, contents, until
 from starlette.applications import Starlette
 from starlette.requests import Request
 from starlette.responses import Response
@@ -31,8 +33,30 @@ def run(word, **names):
 async def test_the_first_program(cluster, client, monkeypatch, capsys):
     connect = functools.partial(tailrace.Client, cluster.urls, token=cluster.token)
     monkeypatch.setattr(tailrace, "Client", lambda _: connect())
-    await asyncio.to_thread(run, "asyncio.run")
+    await asyncio.to_thread(run, "asyncio.run(")
     assert capsys.readouterr().out == "['Hello', 'world'] done\n"
+
+
+async def test_the_synchronous_append_serves_threads_and_forked_workers(cluster, client):
+    [block] = [block for block in BLOCKS if "threading" in block]
+    program = block.replace('"http://127.0.0.1:8400"', f'{cluster.urls}, token=os.environ["TOKEN"]')
+    program += """
+import concurrent.futures, multiprocessing, tailrace
+with concurrent.futures.ThreadPoolExecutor(20) as threads:
+    print(sorted(threads.map(append, ["orders"] * 100, "a" * 100)) == list(range(1, 101)))
+with multiprocessing.get_context("fork").Pool(2) as workers:
+    print(sorted(workers.starmap(append, [("orders", "b")] * 2)))
+try:
+    append("a b", "c")
+except tailrace.InvalidRequestError as error:
+    print(error.reason)
+"""
+    env = {**os.environ, "TOKEN": cluster.token, "PYTHONPATH": str(ROOT / "clients/python/src")}
+    script = await asyncio.create_subprocess_exec(
+        sys.executable, "-c", program, env=env, stdout=asyncio.subprocess.PIPE
+    )
+    assert ((await script.communicate())[0], script.returncode) == (b"0\nTrue\n[101, 102]\nINVALID_FIELD\n", 0)
+    assert (await contents(client.stream("orders")))[0] == ['{"id": 7}', *"a" * 100, "b", "b"]
 
 
 def test_the_token(cluster):

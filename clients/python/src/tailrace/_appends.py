@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator
 
 import httpx
 
+from ._connections import Post
 from ._errors import Json, StreamNotFoundError, TailraceError
 from ._nodes import PATIENCE_S, Nodes
 
@@ -88,12 +89,9 @@ class Appends:
     async def _send_all(self, appends: list[_Waiting]) -> None:
         if self._open is appends:
             self._open = None
-        url = self._nodes.current
         try:
             if len(appends) > 1:
-                await self._post(url, appends)
-        except httpx.RequestError:
-            self._nodes.leave(url)
+                await self._post(appends)
         except Exception:
             pass
         finally:
@@ -101,15 +99,8 @@ class Appends:
                 if not result.done():
                     result.set_result(None)
 
-    async def _post(self, url: str, appends: list[_Waiting]) -> None:
-        message = json.dumps({"appends": [request for request, _ in appends]}).encode()
-        async with self._nodes.http.stream(
-            "POST",
-            f"{url}/tailrace.v1.LogService/AppendMany",
-            content=b"\0" + len(message).to_bytes(4, "big") + message,
-            headers={**await self._nodes.headers(), "content-type": "application/connect+json"},
-            timeout=PATIENCE_S,
-        ) as response:
+    async def _post(self, appends: list[_Waiting]) -> None:
+        async def read(response: httpx.Response) -> None:
             response.raise_for_status()
             # Each message has a byte of flags and four bytes of length.
             data = b""
@@ -121,6 +112,16 @@ class Appends:
                         if not result.done():
                             result.set_result(one.get("appended"))
                     data = data[end:]
+
+        message = json.dumps({"appends": [request for request, _ in appends]}).encode()
+        content = b"\0" + len(message).to_bytes(4, "big") + message
+        headers = {**await self._nodes.headers(), "content-type": "application/connect+json"}
+        route = await self._nodes.routes.choose()
+        post = Post(route, "/tailrace.v1.LogService/AppendMany", content, headers, httpx.Timeout(PATIENCE_S), read=read)
+        try:
+            await self._nodes.send(post)
+        except httpx.RequestError:
+            self._nodes.routes.leave(route)
 
 
 def bytes_of(value: str | bytes) -> bytes:

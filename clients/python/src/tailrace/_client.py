@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from typing import Literal
 
+from ._append_queue import AppendQueues
 from ._appends import Appends, bytes_of, records_of
 from ._errors import CloseReason, Json, StreamNotFoundError, close_reason_field, close_reason_of
 from ._nodes import Nodes, Token
@@ -54,12 +55,13 @@ class Client:
         listed = [url for url in urls.split(",") if url.strip()] if isinstance(urls, str) else urls
         self._nodes = Nodes(listed, token, tls, seconds_of(retry_for))
         self._appends = Appends(self._nodes)
+        self._queues = AppendQueues(self._nodes, self._appends)
 
     def stream(self, name: str) -> "Stream":
         """Makes no call."""
         if not isinstance(name, str):
             raise TypeError(f"Cannot name a stream with {name!r}. Pass a str")
-        return Stream(self._nodes, self._appends, name)
+        return Stream(self._nodes, self._appends, self._queues, name)
 
     async def list(self, prefix: str = "", *, newest_first: bool = False) -> AsyncIterator[StreamInfo]:
         """Yields the streams whose names begin with the prefix, by default in the order of their names."""
@@ -74,7 +76,7 @@ class Client:
             request["pageToken"] = page["nextPageToken"]
 
     async def aclose(self) -> None:
-        """Gives running writers and chats 5 s to finish, then closes their streams as failed."""
+        """Gives running appends, writers and chats 5 s to finish, then closes their streams as failed."""
         await self._nodes.aclose()
 
     async def __aenter__(self) -> "Client":
@@ -85,9 +87,9 @@ class Client:
 
 
 class Stream:
-    def __init__(self, nodes: Nodes, appends: Appends, name: str) -> None:
+    def __init__(self, nodes: Nodes, appends: Appends, queues: AppendQueues, name: str) -> None:
         self.name = name
-        self._nodes, self._appends = nodes, appends
+        self._nodes, self._appends, self._queues = nodes, appends, queues
 
     def writer(
         self, *, timeout: Duration | None = 15, idle_ttl: Duration | None = None, content_type: str | None = None
@@ -108,15 +110,13 @@ class Stream:
     ) -> int:
         """Stores the values atomically and once, and returns the offset of the first. Creates a missing stream.
 
+        Concurrent calls share batches, and are stored in the order of the calls. A cancelled call may still be stored.
+
         Args:
             expected_offset: Raise `ConflictError` unless this is the stream's next offset.
             stream_id: Raise `StreamNotFoundError` unless the stream still has this id.
         """
-        request = {"stream": self.name, "records": records_of(map(bytes_of, values))}
-        conditions = {"expectedOffset": expected_offset, "streamId": stream_id}
-        with self._appends.producer() as producer:
-            request_once = {**request, **conditions, "producer": {**producer, "sequence": 0}}
-            return int((await self._appends.send(request_once))["startOffset"])
+        return await self._queues.append(self.name, records_of(map(bytes_of, values)), expected_offset, stream_id)
 
     def read(self, start: Start = "earliest", *, follow: bool = False, wait_for_stream: Duration = 0) -> Reader:
         """Iterates over all records that were acknowledged before the call.

@@ -5,7 +5,9 @@ recently. Every call is retried, with the guard that `_repeats.py` names for it.
 """
 
 import asyncio
+import functools
 import inspect
+import json
 import random
 import re
 import ssl
@@ -15,8 +17,10 @@ from typing import Any, TypeVar
 
 import httpx
 
+from ._connections import Connections, Post
 from ._errors import AuthenticationError, Json, TailraceError, UnavailableError, error_in
 from ._repeats import GUARDS, NO_STAMP, STAMP_HEADER, STAMP_TRIES_MAX, UNKNOWN_STREAM_ID
+from ._routes import Route, Routes
 
 Token = str | Callable[[], str | Awaitable[str]]
 Result = TypeVar("Result")
@@ -28,7 +32,6 @@ _UPLOAD_MIN_BYTES_PER_S = 32_000
 _FIRST_CONTACT_MAX_S = 2.0
 """A client that has never reached a node probably has a wrong address."""
 _BACKOFF_MAX_S = 1.0
-_CONNECTIONS_MAX = 1_000
 _CLOSE_MAX_S = 5.0
 _STAMPS_MAX = 100
 
@@ -40,41 +43,47 @@ class _NoNodeError(UnavailableError):
     """The address has given no sign of a node."""
 
 
+class BodyTooLargeError(TailraceError):
+    """A proxy has rejected the request for its size."""
+
+
 class Nodes:
     def __init__(self, urls: Sequence[str], token: Token | None, tls: ssl.SSLContext | None, retry_s: float) -> None:
-        self._failed_at = dict.fromkeys(random.sample([_checked(url) for url in urls], len(urls)), 0.0)
-        if not self._failed_at:
+        self._urls = sorted({_checked(url) for url in urls})
+        if not self._urls:
             raise ValueError("Cannot connect without an address. Pass the URL of a node, such as http://localhost:8400")
         self._token = token
         self._headers = _headers_with(token) if token is not None and not callable(token) else None
         self._retry_s = retry_s
         self._has_reached = False
-        self._cluster = ",".join(sorted(self._failed_at))
+        self._cluster = ",".join(self._urls)
         self._tls = tls or httpx.create_ssl_context()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._is_closed = False
 
-    def _bind(self) -> None:
+    def bind(self) -> asyncio.AbstractEventLoop:
         """Connections belong to an event loop. After `asyncio.run` has ended one, the next gets its own."""
         loop = asyncio.get_running_loop()
         if loop is self._loop:
-            return
+            return loop
         if self._loop and not self._loop.is_closed():
             raise RuntimeError("Cannot use a client in two event loops at once. Create one for each loop")
         self._loop, self._renewing = loop, asyncio.Lock()
         self._tasks: set[asyncio.Task[Any]] = set()
         self.writers: set[Callable[[Exception], None]] = set()
         """Ends each open writer."""
-        limits = httpx.Limits(max_connections=_CONNECTIONS_MAX, max_keepalive_connections=_CONNECTIONS_MAX)
-        # httpx visits each connection of a pool for each request, so long polls get their own pool.
-        self.http, self._polls = (httpx.AsyncClient(verify=self._tls, limits=limits) for _ in range(2))
+        self._connections = Connections(self._tls)
+        self._closing: asyncio.Task[None] | None = None
+        return loop
+
+    @functools.cached_property
+    def routes(self) -> Routes:
+        """Created at the first call, because an application may set the variables of a proxy after its imports."""
+        return Routes(self._urls)
 
     @property
     def current(self) -> str:
-        return min(self._failed_at, key=self._failed_at.__getitem__)
-
-    def leave(self, url: str) -> None:
-        self._failed_at[url] = time.monotonic()
+        return str(self.routes.all[0])
 
     async def call(self, method: str, request: Json, *, patience_s: float = PATIENCE_S) -> Json:
         """Retries until a node responds with a result or a permanent error."""
@@ -88,17 +97,17 @@ class Nodes:
         return await self._repeat(method, request, patience_s)
 
     async def _repeat(self, method: str, request: Json, patience_s: float) -> Json:
-        self._bind()
+        self.bind()
         begin = time.monotonic()
         stamp = {STAMP_HEADER: _stamps.get(self._cluster, NO_STAMP)} if GUARDS[method] == "stamp" else {}
         stamp_tries = 1
-        causes: dict[str, TailraceError] = {}
+        causes: dict[Route, TailraceError] = {}
         may_be_stored, may_renew, tries = False, callable(self._token), 0
         while True:
-            url, headers = self.current, await self.headers()
-            wait_s = min(patience_s * 2 ** min(tries // len(self._failed_at), 8), _PATIENCE_MAX_S)
+            headers, route = await self.headers(), await self.routes.choose()
+            wait_s = min(patience_s * 2 ** min(tries // len(self.routes.all), 8), _PATIENCE_MAX_S)
             try:
-                return await self._post(url, method, request, headers | stamp, wait_s)
+                return await self._post(route, method, request, headers | stamp, wait_s)
             except TailraceError as error:
                 may_be_stored |= error.may_be_stored
                 error.may_be_stored = may_be_stored
@@ -115,37 +124,40 @@ class Nodes:
                 if isinstance(error, AuthenticationError) and not headers:
                     error.hint = "Pass token= to Client, or a client certificate in tls="
                 if isinstance(error, UnavailableError):
-                    self.leave(url)
+                    self.routes.leave(route)
                 elif "retryAfterMs" not in error.detail:
                     raise
-                causes[url], tries = error, tries + 1
-                has_tried_all = len(causes) == len(self._failed_at) or not isinstance(error, UnavailableError)
+                causes[route], tries = error, tries + 1
+                untried = [one for one in self.routes.all if one not in causes]
+                has_tried_all = not untried or not isinstance(error, UnavailableError)
                 backoff_s = min(0.025 * 2 ** min(tries, 8), _BACKOFF_MAX_S) * random.uniform(0.5, 1)
                 pause_s = max(backoff_s, error.detail.get("retryAfterMs", 0) / 1000) if has_tried_all else 0
                 is_wrong = not self._has_reached and all(isinstance(one, _NoNodeError) for one in causes.values())
                 elapsed_s = time.monotonic() + pause_s - begin
                 if is_wrong and has_tried_all and elapsed_s > _FIRST_CONTACT_MAX_S:
                     raise _unreachable(causes, may_be_stored) from error
-                if elapsed_s > self._retry_s:
-                    error.hint = error.hint or f"{tries} tries have failed. Check that a majority of the nodes runs"
-                    raise
+                # Even without retries, "localhost" must reach a node that listens on only one of its addresses.
+                has_next = isinstance(error, _NoNodeError) and any(one.url == route.url for one in untried)
+                if elapsed_s > self._retry_s and not (has_next and tries < len(self.routes.all)):
+                    raise _exhausted(error, causes, tries)  # noqa: B904
             await asyncio.sleep(pause_s)
             if request.get("producer", {}).get("sequence") == 0 and may_be_stored:
                 request["producer"]["retryAgeMs"] = round((time.monotonic() - begin) * 1000) + 1
 
-    async def _post(self, url: str, method: str, request: Json, headers: dict[str, str], patience_s: float) -> Json:
-        http = self._polls if request.get("waitMs") else self.http
-        if self._is_closed:
-            raise TailraceError("Cannot call the cluster: the client is closed. Create a new one")
+    async def _post(self, route: Route, method: str, request: Json, headers: dict[str, str], patience_s: float) -> Json:
         upload_s = sum(len(record["value"]) for record in request.get("records", ())) / _UPLOAD_MIN_BYTES_PER_S
         timeout = httpx.Timeout(patience_s + upload_s + request.get("waitMs", 0) / 1000, connect=patience_s)
+        content = json.dumps(request, separators=(",", ":")).encode()
+        headers = headers | {"content-type": "application/json"}
+        post = Post(route, f"/tailrace.v1.{method}", content, headers, timeout, is_poll=bool(request.get("waitMs")))
         try:
-            response = await http.post(f"{url}/tailrace.v1.{method}", json=request, headers=headers, timeout=timeout)
+            response = await self.send(post)
         except httpx.RequestError as cause:
             is_silent = isinstance(cause, httpx.ReadTimeout | httpx.WriteTimeout | httpx.PoolTimeout)
             why = f"no response in {timeout.read:.1f} s" if is_silent else _why(cause)
-            error: TailraceError = (UnavailableError if is_silent else _NoNodeError)(f"Cannot call {url}: {why}")
-            error.may_be_stored = not isinstance(cause, httpx.ConnectError | httpx.ConnectTimeout)
+            error: TailraceError = (UnavailableError if is_silent else _NoNodeError)(f"Cannot call {route}: {why}")
+            error.hint = route.hint
+            error.may_be_stored = not isinstance(cause, httpx.ConnectError | httpx.ConnectTimeout | httpx.ProxyError)
             raise error from cause
         try:
             body = response.json()
@@ -155,15 +167,20 @@ class Nodes:
             self._has_reached = True
             if not body.get("stale"):
                 return body
-            self.leave(url)
+            self.routes.leave(route)
             if request.get("waitMs"):
                 return body
-            raise UnavailableError(f"Cannot call {url}: the node has lost contact with its cluster")
-        error = error_in(body) or _foreign(url, response.status_code)
+            raise UnavailableError(f"Cannot call {route}: the node has lost contact with its cluster")
+        error = error_in(body) or _foreign(route, response.status_code)
         self._has_reached |= bool(error.detail)
         fate = error.detail.get("fate")
         error.may_be_stored = fate == "FATE_UNKNOWN" or (fate is None and response.status_code >= 500)
         raise error
+
+    async def send(self, post: Post) -> httpx.Response:
+        if self._is_closed:
+            raise TailraceError("Cannot call the cluster: the client is closed. Create a new one")
+        return await self._connections.send(post)
 
     async def headers(self) -> dict[str, str]:
         """Asks for a token at the first call, and after a node has rejected it."""
@@ -175,15 +192,21 @@ class Nodes:
         return self._headers or {}
 
     def spawn(self, work: Coroutine[Any, Any, Result]) -> asyncio.Task[Result]:
-        """Runs work that outlasts the cancellation of its caller."""
-        self._bind()
-        task = asyncio.create_task(work)
+        """Runs work that outlasts the cancellation of its caller. It begins after the caller's next `await`."""
+        self.bind()
+        # With an eager task factory, create_task would begin the work at once.
+        task = asyncio.Task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task
 
     async def aclose(self) -> None:
-        self._bind()
+        """Continues if its caller is cancelled."""
+        self.bind()
+        self._closing = self._closing or asyncio.Task(self._close())
+        await asyncio.shield(self._closing)
+
+    async def _close(self) -> None:
         await self._until_idle()
         for end in list(self.writers):
             end(TailraceError("Cannot finish the stream: the client is closing", {"todo": "Leave writers first"}))
@@ -192,8 +215,8 @@ class Nodes:
         for task in self._tasks:
             task.cancel()
         await self._until_idle()
-        await self.http.aclose()
-        await self._polls.aclose()
+        self.routes.close()
+        await self._connections.aclose()
 
     async def _until_idle(self) -> None:
         end = time.monotonic() + _CLOSE_MAX_S
@@ -226,15 +249,26 @@ def _why(error: BaseException) -> str:
     return _why(inner) if isinstance(inner, Exception) and str(inner) else why
 
 
-def _foreign(url: str, status: int) -> TailraceError:
-    message = f"Cannot call {url}: its response with status {status} is not from a node"
+def _foreign(route: Route, status: int) -> TailraceError:
+    message = f"Cannot call {route}: its response with status {status} is not from a node"
     if status == 413:
-        return TailraceError(message, {"todo": "Raise the body limit of the proxy"})
-    return (UnavailableError if status in (429, 502, 503, 504) else _NoNodeError)(message)
+        return BodyTooLargeError(message, {"todo": "Raise the body limit of the proxy"})
+    error = (UnavailableError if status in (429, 502, 503, 504) else _NoNodeError)(message)
+    error.hint = route.hint
+    return error
 
 
-def _unreachable(causes: dict[str, TailraceError], may_be_stored: bool) -> UnavailableError:
+def _exhausted(last: TailraceError, causes: dict[Route, TailraceError], tries: int) -> TailraceError:
+    """A node's error says more than an address without a node."""
+    error = next((one for one in (last, *causes.values()) if not isinstance(one, _NoNodeError)), last)
+    error.hint = error.hint or f"{tries} tries have failed. Check that a majority of the nodes runs"
+    error.may_be_stored = last.may_be_stored
+    return error
+
+
+def _unreachable(causes: dict[Route, TailraceError], may_be_stored: bool) -> UnavailableError:
     hint = "Check that a node runs there, and that the URL has its scheme and its API port, 8400 by default"
-    error = UnavailableError(". ".join(map(str, causes.values())), {"todo": hint})
+    hint = next((route.hint for route in causes if route.hint), hint)
+    error = UnavailableError(". ".join(cause.args[0] for cause in causes.values()), {"todo": hint})
     error.may_be_stored = may_be_stored
     return error

@@ -98,6 +98,13 @@ test("a machine in maintenance sleeps instead of running a node", () => {
   assert.equal(execFileSync("sh", ["-c", flyFile().text("processes.app")], { env, encoding: "utf8" }), "sleeping\n");
 });
 
+test("the guide's web app turns off the proxy's compression, which would hold back an answer", () => {
+  const steps = read("docs/guide/fly.md").match(/^ {4}printf .* web\/fly\.toml$/gm) ?? [];
+  const script = ["mkdir web", ...steps, "cat web/fly.toml"].join("\n");
+  const written = execFileSync("sh", ["-ec", script], { cwd: temporaryFolder(), encoding: "utf8" });
+  assert.equal(flyFile(() => written).value("http_service.http_options.compress"), false);
+});
+
 test("the platform's proxy opens no more connections than fit into a limit of 10,240 open files", () => {
   const connections = flyFile().tables("services")[0]?.number("concurrency.hard_limit") ?? Number.NaN;
   assert.ok(connections + logSettings().segmentHandles + otherFiles <= 10_240);

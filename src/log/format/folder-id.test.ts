@@ -31,7 +31,9 @@ describe("the id file", () => {
     checkNode(id, "node-1", "/data");
     assert.throws(() => checkNode(id, "node-2", "/data"), {
       message: 'The data folder /data belongs to node "node-1", not to "node-2"',
-      todo: 'Start the node as "node-1" or without a node id, or choose another folder for "node-2"',
+      todo:
+        'Start the node as "node-1" or without a node id, or choose another folder for "node-2". If the folder is a restored ' +
+        'snapshot or a copy, and the node must be "node-2", run "tailrace repair /data --new-disk-id --node-id node-2"',
     });
   });
 

@@ -5,6 +5,7 @@
  */
 
 import { putU32, readU32, viewOf } from "../../base/bytes.ts";
+import { shellWord } from "../../base/shell-word.ts";
 import type { DiskReads } from "../../host/disk.ts";
 import type { Hash } from "../../host/hash.ts";
 import type { Random } from "../../host/random.ts";
@@ -40,7 +41,8 @@ export function checkNode(id: FolderId, name: string, path: string): void {
   if (id.nodeId === name) return;
   throw new DataFolderError(
     `The data folder ${path} belongs to node "${id.nodeId}", not to "${name}"`,
-    `Start the node as "${id.nodeId}" or without a node id, or choose another folder for "${name}"`,
+    `Start the node as "${id.nodeId}" or without a node id, or choose another folder for "${name}". If the folder is a restored ` +
+      `snapshot or a copy, and the node must be "${name}", run "tailrace repair ${shellWord(path)} --new-disk-id --node-id ${name}"`,
   );
 }
 

@@ -95,13 +95,25 @@ export class FlyApp {
 
   /** `fly scale count`: starts machines with empty volumes, all at once, and doesn't wait for their checks. */
   async add(ids: readonly string[], region = this.#primaryRegion): Promise<void> {
-    for (const id of ids) {
-      const [volume, bin] = [path.join(this.#folder, id), path.join(this.#folder, "bin")];
-      const { secrets } = this;
-      const host = await this.#takeHost(region);
-      this.machines.push(new FlyMachine({ fly: this.fly, app: appName, id, region, host, volume, bin, secrets }));
-    }
+    for (const id of ids) await this.create(id, region);
     for (const id of ids) this.#start(this.machine(id));
+  }
+
+  /** Adds a machine, and doesn't start it. @param source A folder that its volume is a copy of. */
+  async create(id: string, region: string, source?: string): Promise<FlyMachine> {
+    const [volume, bin] = [path.join(this.#folder, id), path.join(this.#folder, "bin")];
+    if (source !== undefined) fs.cpSync(source, volume, { recursive: true });
+    const { secrets } = this;
+    const host = await this.#takeHost(region);
+    this.machines.push(new FlyMachine({ fly: this.fly, app: appName, id, region, host, volume, bin, secrets }));
+    return this.machine(id);
+  }
+
+  /** `fly deploy --strategy immediate`: restarts all machines at once, and doesn't wait for their checks. */
+  async deployAtOnce(primaryRegion: string): Promise<void> {
+    this.#primaryRegion = primaryRegion;
+    await Promise.all(this.machines.filter(({ isRunning }) => isRunning).map((machine) => machine.stop()));
+    for (const machine of this.machines) this.#start(machine);
   }
 
   /** `fly deploy`: restarts one machine after the other, each when the previous one passes its checks. */
@@ -157,11 +169,12 @@ export class FlyApp {
   /**
    * Retries `tailrace ARGS` until it succeeds, because it may fail while a node catches up. Resolves with its output.
    */
-  async run(args: readonly string[], expected = /^/): Promise<string> {
+  async run(args: readonly string[], expected = /^/, input = ""): Promise<string> {
     const flags = Object.entries(this.#administrator()).flatMap(([name, file]) => [`--${name}`, file]);
     let output = "";
     const succeeds = async () => {
       const command = this.#startProgram(cliCommand, [...args, ...flags]);
+      if (input !== "") await command.write(Buffer.from(input));
       command.closeInput();
       const { code, stdout, stderr } = await command.ended;
       output = `${stdout}${stderr}`;

@@ -78,12 +78,27 @@ export class FlyMachine {
     return this.#process?.output() ?? "";
   }
 
-  /** @param primaryRegion The primary region of the last deployment. */
-  start(primaryRegion: string): void {
-    const { fly, app, region, volume, bin } = this.#options;
-    const { host } = this;
+  /**
+   * @param primaryRegion The primary region of the last deployment.
+   * @param command Replaces the command of fly.toml.
+   */
+  start(primaryRegion: string, command = this.#options.fly.text("processes.app")): void {
+    this.#process = this.#run(command, { PRIMARY_REGION: primaryRegion });
+  }
+
+  /** `fly ssh console -C`: runs a command that names the machine's paths, with the machine's variables. */
+  console(command: string): ServerProcess {
+    assert.ok(this.isRunning, `machine ${this.id} has no console, because it doesn't run`);
+    const paths = { "/data": this.volume, "/tmp": this.temporaryFolder, "/usr/local/bin": this.#options.bin };
+    const moved = new Map(Object.entries(paths));
+    const own = command.replace(/(?<=[ =])\/(?:data|tmp|usr\/local\/bin)\b/g, (name) => moved.get(name) ?? name);
+    return this.#run(own.replace("runuser -u tailrace -- ", ""), {});
+  }
+
+  #run(command: string, variables: Record<string, string>): ServerProcess {
+    const { app, region, volume, bin } = this.#options;
     // The shell only splits the command into words: the command uses no shell syntax except quotes.
-    this.#process = new ServerProcess([...host.wrapper, "sh", "-c", `exec ${fly.text("processes.app")}`], {
+    return new ServerProcess([...this.host.wrapper, "sh", "-c", `exec ${command}`], {
       env: {
         PATH: `${bin}:${process.env["PATH"]}`,
         HOME: "/",
@@ -93,7 +108,7 @@ export class FlyMachine {
         FLY_MACHINE_ID: this.id,
         FLY_REGION: region,
         FLY_PRIVATE_IP: this.ipv6,
-        PRIMARY_REGION: primaryRegion,
+        ...variables,
       },
     });
   }

@@ -2,10 +2,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import vectors from "../../docs/reference/chat-vectors.json" with { type: "json" };
+import { Holding } from "../../src/client/ai/admission.ts";
+import { readJson } from "../../src/client/ai/body.ts";
 import { emptyLog, readLog } from "../../src/client/ai/chat-log.ts";
 import { CompactChunks } from "../../src/client/ai/chunks.ts";
+import { limits } from "../../src/client/ai/limits.ts";
 import { changeOf, turnRequestOf } from "../../src/client/ai/next-turn.ts";
 import { split } from "../../src/client/ai/pieces.ts";
+import { problemOf } from "../../src/client/ai/request.ts";
+import { requestOf, streamOf } from "./support/chat-app.ts";
 
 const asJson = (value) => JSON.parse(JSON.stringify(value));
 const stored = (values) => values.map((value, offset) => ({ text: JSON.stringify(value), position: `${offset}@` }));
@@ -36,14 +41,45 @@ for (const { name, chat, records, messages } of vectors.fold) {
   });
 }
 
-for (const { name, chat, body, turn, status } of vectors.requests) {
+for (const { name, chat, body, trustParts, turn, status } of vectors.requests) {
   test(`request: ${name}`, async () => {
     const { state } = await readLog(emptyLog, stored(vectors.chats[chat]));
-    const request = await turnRequestOf(body, undefined);
+    const request = await turnRequestOf(body, undefined, { trustParts });
     const isNew = state.turns.length === 0;
     const decide = () => changeOf(state, request, { isTrusted: false, isTrimmed: false, isNew, seed: [] });
     if (status) assert.throws(decide, { status });
     else assert.deepEqual(asJson(decide()), turn);
+  });
+}
+
+test("the limits are the protocol's", () => assert.deepEqual(limits, vectors.limits));
+
+/** The error message for a first question that arrives in chunks of this size. */
+async function rejectionOf(bytes: Uint8Array, size: number): Promise<string | undefined> {
+  const chunks = Array.from({ length: Math.ceil(bytes.length / size) }, (_, at) =>
+    bytes.subarray(at * size, (at + 1) * size),
+  );
+  const upload = new Holding("body", "vectors");
+  try {
+    const body = await readJson(requestOf({ body: streamOf(chunks), duplex: "half" }), upload, 64 << 20);
+    const context = { isTrusted: false, isTrimmed: false, isNew: true, seed: [] };
+    return problemOf(body) ?? void changeOf(emptyLog.state, await turnRequestOf(body, undefined), context);
+  } catch (error) {
+    assert.equal(error.status, 400);
+    return error.message;
+  } finally {
+    upload.end();
+  }
+}
+
+for (const { name, text, status, limit } of vectors.bodies) {
+  test(`body: ${name}, however it is split`, async () => {
+    const bytes = Buffer.from(text.map((each) => (typeof each === "string" ? each : each[0].repeat(each[1]))).join(""));
+    for (const size of [bytes.length, bytes.length < 10_000 ? 1 : 9_973]) {
+      const rejection = await rejectionOf(bytes, size);
+      if (status) assert.match(rejection, new RegExp(limit ? `\\b${limits[limit]}\\b` : "."));
+      else assert.equal(rejection, undefined);
+    }
   });
 }
 

@@ -2,6 +2,7 @@
 
 import base64
 import json
+import re
 
 import jwt
 import pytest
@@ -9,7 +10,9 @@ from conftest import ROOT
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from tailrace import Scope, encode_name, sign_token
-from tailrace.chat import ChatError
+from tailrace.chat import ChatError, _limits
+from tailrace.chat._admission import Admission
+from tailrace.chat._body import read_json
 from tailrace.chat._chunks import CompactChunks
 from tailrace.chat._request import TurnRequest
 from tailrace.chat._state import State
@@ -93,10 +96,44 @@ def test_fold(case):
 @each(CHATS["requests"])
 def test_request(case):
     try:
-        result = {"turn": TurnRequest(case["body"]).change_of(folded(CHATS["chats"][case["chat"]]))}
+        result = {
+            "turn": TurnRequest(case["body"], trusts_parts=case.get("trustParts", False)).change_of(
+                folded(CHATS["chats"][case["chat"]])
+            )
+        }
     except ChatError as error:
         result = {"status": error.status}
     assert result == {name: case[name] for name in ("turn", "status") if name in case}
+
+
+def test_the_limits_are_the_protocols():
+    expected = {re.sub("(?=[A-Z])", "_", name).upper(): value for name, value in CHATS["limits"].items()}
+    assert {name: value for name, value in vars(_limits).items() if name.isupper()} == expected
+
+
+@each(CHATS["bodies"])
+async def test_body(case):
+    data = "".join(one if isinstance(one, str) else one[0] * one[1] for one in case["text"]).encode()
+
+    async def ask(size):
+        async def chunks():
+            for at in range(0, len(data), size):
+                yield data[at : at + size]
+
+        with Admission(64 << 20).request("vectors") as holding:
+            body, _ = await read_json(chunks(), holding, 64 << 20)
+        assert body == json.loads(data)
+        TurnRequest(body).change_of(State())
+
+    for size in (len(data), 1 if len(data) < 10_000 else 9_973):
+        if "status" not in case:
+            await ask(size)
+            continue
+        with pytest.raises(
+            ChatError, match=rf"\b{CHATS['limits'][case['limit']]}\b" if "limit" in case else "."
+        ) as raised:
+            await ask(size)
+        assert raised.value.status == case["status"]
 
 
 @pytest.mark.parametrize("character", ["😀", "語", '"', "\0", "\ud83d"], ids=ascii)

@@ -1,0 +1,44 @@
+/**
+ * Starts a chat's backend in either language.
+ * @module
+ */
+import * as fs from "node:fs";
+import * as path from "node:path";
+import { root } from "../../support/doc-pages.ts";
+import { ServerProcess } from "../../support/node-process.ts";
+import { downloads } from "../../tools/downloads.ts";
+
+export const languages = ["TypeScript", "Python"] as const;
+export type Backend = Awaited<ReturnType<typeof startBackend>>;
+
+export async function startBackend(language: (typeof languages)[number], nodeUrl: string, chatMaxBytes = 64 << 20) {
+  const folder = path.join(root, "test/python/support");
+  const program =
+    language === "Python"
+      ? [downloads.python.path("bin/python"), `${folder}/chat_backend.py`]
+      : [process.execPath, `${folder}/chat-backend.ts`];
+  // The runner's settings for the garbage collector would distort the memory.
+  const env = { PYTHONPATH: path.join(root, "clients/python/src"), PYTHONDONTWRITEBYTECODE: "1" };
+  const server = new ServerProcess([...program, nodeUrl, `${chatMaxBytes}`], { env });
+  const url = await server.until("it listened", () => /Listening at (\S+)\n/.exec(server.output())?.[1]);
+  const mebibytesOf = (name: string) =>
+    Number(new RegExp(`${name}:\\s*(\\d+)`).exec(fs.readFileSync(`/proc/${server.pid}/status`, "utf8"))?.[1]) >> 10;
+  return {
+    url,
+    output: () => server.output(),
+    /** Resolves when the answer has moved into the chat. */
+    async post(user: string, body: string | Uint8Array | object) {
+      const response = await fetch(`${url}/${user}`, {
+        method: "POST",
+        // A server may close the connection of a body that it rejects.
+        headers: { "content-type": "application/json", connection: "close" },
+        body: typeof body === "string" || body instanceof Uint8Array ? body : JSON.stringify({ id: "c", ...body }),
+      });
+      return { status: response.status, text: await response.text() };
+    },
+    stallMs: async (): Promise<number> => await (await fetch(`${url}/stall`)).json(),
+    /** Only on Linux. */
+    peakMiB: () => mebibytesOf("VmHWM"),
+    [Symbol.asyncDispose]: async () => void (await server.end("SIGKILL")),
+  };
+}

@@ -37,10 +37,13 @@ describe("the recovery on Fly.io", { ...unless(whyNot === undefined, whyNot ?? "
     },
     { timeout },
   );
-  after(async () => {
-    await served?.end("SIGKILL");
-    await app.close();
-  });
+  after(
+    async () => {
+      await served?.end("SIGKILL");
+      await app.close();
+    },
+    { timeout },
+  );
 
   test("a volume snapshot starts a cluster on a machine with another id, in another region", { timeout }, async () => {
     await follow("No volume is left", { VOLUME: "m1", SNAPSHOT: "m1" });

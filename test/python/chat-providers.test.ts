@@ -40,7 +40,12 @@ const providers = {
 type Provider = keyof typeof providers;
 
 const text = (providerMetadata: object) => ({ type: "text", text: "hi", providerMetadata });
-const file = (fields: object) => ({ type: "file", mediaType: "application/pdf", url: "data:application/pdf;base64,AAAA", ...fields });
+const file = (fields: object) => ({
+  type: "file",
+  mediaType: "application/pdf",
+  url: "data:application/pdf;base64,AAAA",
+  ...fields,
+});
 
 /** A part, and what the provider's request has if the part gets through. */
 const options: [Provider, object, RegExp][] = [

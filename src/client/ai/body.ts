@@ -6,7 +6,7 @@ import { busy, type Holding } from "./admission.ts";
 import { InvalidRequest, tooLarge } from "./chat-error.ts";
 import { limits } from "./limits.ts";
 import { pacer } from "./pace.ts";
-import { isObject } from "./values.ts";
+import { isObject, narrowed } from "./values.ts";
 
 /** A body with the whole history of a full chat still gets its proper error. */
 const bodyExtraBytes = 1 << 20;
@@ -58,7 +58,8 @@ async function readText(
       for (let at = 0; at < value.length; at += stepBytes) {
         const step = value.subarray(at, at + stepBytes);
         scan.add(step);
-        texts.push(orMalformed(() => decoder.decode(step, { stream: true })));
+        const text = orMalformed(() => decoder.decode(step, { stream: true }));
+        texts.push(text.length === step.length ? text : narrowed(text));
         await pace();
       }
     }
@@ -119,6 +120,8 @@ class Scan {
     let at = start;
     for (; at < bytes.length; at++) {
       const byte = bytes[at] as number;
+      // `narrowed` would make a valid escape of this.
+      if (isEscaped && byte > 0x7f) throw new InvalidRequest(malformed);
       if (isEscaped) isEscaped = false;
       else if (byte === quote) break;
       else if (byte === backslash) isEscaped = isText = true;

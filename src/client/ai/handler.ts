@@ -3,13 +3,14 @@
  * @module
  */
 import { generateId, type UIMessage, type UIMessageChunk } from "ai";
-import { hashOf, readableOf } from "../common/adapters.ts";
+import { readableOf } from "../common/adapters.ts";
 import { either, pause } from "../common/retry.ts";
 import { type AddedTurn, addTurn } from "./add-turn.ts";
 import { Holding } from "./admission.ts";
 import { AnswerWriter, type Chunks, type WriterOptions } from "./answer-writer.ts";
 import { readJson } from "./body.ts";
 import { type ChatErrorReason, InvalidRequest, toChatError } from "./chat-error.ts";
+import { jsonHashOf } from "./json-texts.ts";
 import { turnRequestOf } from "./next-turn.ts";
 import { answerIdHeader, errorForOldPage, historyRequired } from "./old-format.ts";
 import { type Accepted, type Body, problemOf } from "./request.ts";
@@ -116,7 +117,7 @@ async function ask<Message extends UIMessage>(
   if (!hasHistory && body.chatIntent?.isLastStep && !body.messages) throw new InvalidRequest(historyRequired);
   // Equal requests share a named answer, so only an unnamed one may be deleted.
   const isNamed = isOldPage || !hasHistory;
-  const answerId = isNamed ? (key ?? (await hashOf(JSON.stringify(body)))) : generateId();
+  const answerId = isNamed ? (key ?? (await jsonHashOf(body))) : generateId();
   const writer = new AnswerWriter(chat, answerId, options);
   const request = await turnRequestOf(body, key, options);
   const prompt = new Holding("prompt", options.prefix);

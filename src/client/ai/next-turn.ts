@@ -4,10 +4,10 @@
  * @module
  */
 import { generateId, type UIMessage } from "ai";
-import { hashOf } from "../common/adapters.ts";
 import { ChatError, InvalidRequest } from "./chat-error.ts";
 import type { ChatState, Turn } from "./chat-state.ts";
 import type { Change } from "./entries.ts";
+import { jsonHashOf } from "./json-texts.ts";
 import { limits } from "./limits.ts";
 import { questionOf } from "./question.ts";
 import { type Body, type Intent, intentOf, lastStepOf, messagesIn } from "./request.ts";
@@ -64,7 +64,7 @@ export async function turnRequestOf(
   const hasList = Boolean(body.messages);
   // Without `seen`, a list or an id, nothing shows that an equal question is a retry. Its new id then tells them apart.
   const asked = question && (seen === undefined && !hasList ? question : given.at(-1));
-  const hash = (await hashOf(JSON.stringify([occasion, continues, asked, results]))).slice(0, 32);
+  const hash = (await jsonHashOf([occasion, continues, asked, results])).slice(0, 32);
   // A body with one message can't mean anything but that message.
   const namesMessage = typeof body.messageId === "string" || !hasList;
   const expectsStore = intent.store === true;

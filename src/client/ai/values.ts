@@ -50,3 +50,9 @@ export function sliceOf(text: string, start: number, length: number): string {
   const splitsPair = (text.codePointAt(start + length - 1) ?? 0) > 0xffff;
   return text.slice(start, start + length - (splitsPair ? 1 : 0));
 }
+
+/** A stretch of JSON in ASCII. Otherwise one emoji doubles the memory of all that is joined with it, or parsed from it. */
+export function narrowed(json: string): string {
+  const escaped = json.replace(/[\u0080-\uffff]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`);
+  return new TextDecoder().decode(new TextEncoder().encode(escaped));
+}

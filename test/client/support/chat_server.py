@@ -1,4 +1,4 @@
-"""`handle_chat` behind uvicorn, like chat-backend.ts. Its arguments are a node's URL and the size of a chat."""
+"""`handle_chat` behind uvicorn, like chat-server.ts. Its arguments are a node's URL and the size of a chat."""
 
 import asyncio
 import socket

@@ -5,13 +5,13 @@ import { after, before, describe, test } from "node:test";
 import { readChat } from "../../src/client/ai/index.ts";
 import { limits } from "../../src/client/ai/limits.ts";
 import { connect, type Tailrace } from "../../src/client/index.ts";
-import { said } from "../client/support/chat-app.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { needs, unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 import { downloads } from "../tools/downloads.ts";
-import { type Backend, languages, startBackend } from "./support/backends.ts";
+import { said } from "./support/chat-app.ts";
+import { type Backend, languages, startBackend } from "./support/chat-backends.ts";
 
 const slow = { timeout: 300_000 };
 const onLinux = unless(process.platform === "linux", "only Linux reports a process's peak memory");

@@ -5,12 +5,12 @@ import { after, before, describe, test } from "node:test";
 import { convertToModelMessages, type LanguageModel, streamText, toUIMessageStream } from "ai";
 import { type AnswerRequest, type HandleChatOptions, readChat } from "../../src/client/ai/index.ts";
 import { connect, type Tailrace } from "../../src/client/index.ts";
-import { chatApp, said } from "../client/support/chat-app.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { needs } from "../support/skip.ts";
 import { downloads } from "../tools/downloads.ts";
-import { type Backend, languages, startBackend } from "./support/backends.ts";
+import { chatApp, said } from "./support/chat-app.ts";
+import { type Backend, languages, startBackend } from "./support/chat-backends.ts";
 
 const slow = { timeout: 120_000, ...needs(downloads.aiProviders), ...needs(downloads.python) };
 const data = temporaryFolder();

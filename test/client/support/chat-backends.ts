@@ -12,11 +12,11 @@ export const languages = ["TypeScript", "Python"] as const;
 export type Backend = Awaited<ReturnType<typeof startBackend>>;
 
 export async function startBackend(language: (typeof languages)[number], nodeUrl: string, chatMaxBytes = 64 << 20) {
-  const folder = path.join(root, "test/python/support");
+  const folder = path.join(root, "test/client/support");
   const program =
     language === "Python"
-      ? [downloads.python.path("bin/python"), `${folder}/chat_backend.py`]
-      : [process.execPath, `${folder}/chat-backend.ts`];
+      ? [downloads.python.path("bin/python"), `${folder}/chat_server.py`]
+      : [process.execPath, `${folder}/chat-server.ts`];
   // The runner's settings for the garbage collector would distort the memory.
   const env = { PYTHONPATH: path.join(root, "clients/python/src"), PYTHONDONTWRITEBYTECODE: "1" };
   const server = new ServerProcess([...program, nodeUrl, `${chatMaxBytes}`], { env });

@@ -4,14 +4,14 @@ import { test } from "node:test";
 import vectors from "../../docs/reference/chat-vectors.json" with { type: "json" };
 import { readChat } from "../../src/client/ai/index.ts";
 import { connect, json } from "../../src/client/index.ts";
-import { said } from "../client/support/chat-app.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { runsOf } from "../support/long.ts";
 import { startNode } from "../support/node-process.ts";
 import { chooseSeed, type Seeded, seeded } from "../support/seeded.ts";
 import { needs } from "../support/skip.ts";
 import { downloads } from "../tools/downloads.ts";
-import { type Backend, startBackend } from "./support/backends.ts";
+import { said } from "./support/chat-app.ts";
+import { type Backend, startBackend } from "./support/chat-backends.ts";
 
 const data = temporaryFolder();
 const firstSeed = chooseSeed("chat bodies") * 100_000;

@@ -1,21 +1,32 @@
 /** Random and mutated bodies, at the handlers of both languages. */
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { after, before, test } from "node:test";
 import vectors from "../../docs/reference/chat-vectors.json" with { type: "json" };
 import { readChat } from "../../src/client/ai/index.ts";
-import { connect, json } from "../../src/client/index.ts";
+import { connect, json, type Tailrace } from "../../src/client/index.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { runsOf } from "../support/long.ts";
-import { startNode } from "../support/node-process.ts";
+import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { chooseSeed, type Seeded, seeded } from "../support/seeded.ts";
 import { needs } from "../support/skip.ts";
 import { downloads } from "../tools/downloads.ts";
-import { said } from "./support/chat-app.ts";
+import { chatApp, said, streamOf, textChunks } from "./support/chat-app.ts";
 import { type Backend, startBackend } from "./support/chat-backends.ts";
 
 const data = temporaryFolder();
 const firstSeed = chooseSeed("chat bodies") * 100_000;
 const lanes = 4;
+const slow = { timeout: 900_000 };
+let node: NodeProcess;
+let tailrace: Tailrace;
+before(async () => {
+  node = await startNode({ data });
+  tailrace = connect(node.url);
+}, slow);
+after(async () => {
+  await tailrace.close();
+  await node.end("SIGTERM");
+});
 
 const samples = [
   ...vectors.requests,
@@ -82,20 +93,39 @@ function encoded(random: Seeded, text: string): Uint8Array {
   return random.fraction() < 0.15 ? pick(random, variants)() : bytes;
 }
 
+function caseOf(seed: number) {
+  const random = seeded(seed, 64);
+  const { chat, body } = pick(random, samples);
+  return { chat, bytes: encoded(random, mutated(random, body, pick(random, [0.01, 0.03, 0.03, 0.1]))) };
+}
+
+async function forEachCase(run: (seed: number, chat: string, bytes: Uint8Array) => Promise<void>): Promise<void> {
+  const lane = async (_: unknown, first: number) => {
+    for (let seed = firstSeed + first; seed < firstSeed + runsOf(1_500); seed += lanes) {
+      const { chat, bytes } = caseOf(seed);
+      await run(seed, chat, bytes).catch((cause) =>
+        assert.fail(`Case ${seed}, in the chat "${chat}": ${Buffer.from(bytes).toString().slice(0, 2_000)}\n${cause}`),
+      );
+    }
+  };
+  await Promise.all(Array.from({ length: lanes }, lane));
+}
+
+async function store(prefix: string, chat: string): Promise<void> {
+  const stream = tailrace.stream(`${prefix}chats/c`, { codec: json() });
+  for (const record of vectors.chats[chat]) await stream.append(record);
+}
+
 test("both handlers agree on any body, never fail, and take the chat's next question", {
-  timeout: 900_000,
+  ...slow,
   ...needs(downloads.python),
-}, async (t) => {
-  const node = await startNode({ data });
-  const tailrace = connect(node.url);
-  t.after(() => tailrace.close().then(() => node.end("SIGTERM")));
+}, async () => {
   await using typeScript = await startBackend("TypeScript", node.url);
   await using python = await startBackend("Python", node.url);
 
   /** Returns the status and the stored messages. The next question goes to the other language. */
   async function outcomeOf([backend, other]: Backend[], prefix: string, chat: string, body: Uint8Array) {
-    const stream = tailrace.stream(`${prefix}/chats/c`, { codec: json() });
-    for (const record of vectors.chats[chat]) await stream.append(record);
+    await store(`${prefix}/`, chat);
     const { status } = await backend.post(prefix, body);
     assert.ok(status < 500, backend.output());
     const { messages } = await readChat({ tailrace, prefix: `${prefix}/`, chatId: "c" }).catch((error) =>
@@ -107,26 +137,28 @@ test("both handlers agree on any body, never fail, and take the chat's next ques
   }
 
   const statuses = new Set<number>();
-  async function run(seed: number) {
-    const random = seeded(seed, 64);
-    const { chat, body } = pick(random, samples);
-    const bytes = encoded(random, mutated(random, body, pick(random, [0.01, 0.03, 0.03, 0.1])));
-    try {
-      const [first, second] = await Promise.all([
-        outcomeOf([typeScript, python], `t${seed}`, chat, bytes),
-        outcomeOf([python, typeScript], `p${seed}`, chat, bytes),
-      ]);
-      assert.deepEqual(first, second);
-      statuses.add(first.status);
-    } catch (cause) {
-      assert.fail(`Case ${seed}, in the chat "${chat}": ${Buffer.from(bytes).toString().slice(0, 2_000)}\n${cause}`);
-    }
-  }
-  const runs = runsOf(1_500);
-  await Promise.all(
-    Array.from({ length: lanes }, async (_, lane) => {
-      for (let at = lane; at < runs; at += lanes) await run(firstSeed + at);
-    }),
-  );
+  await forEachCase(async (seed, chat, bytes) => {
+    const [first, second] = await Promise.all([
+      outcomeOf([typeScript, python], `t${seed}`, chat, bytes),
+      outcomeOf([python, typeScript], `p${seed}`, chat, bytes),
+    ]);
+    assert.deepEqual(first, second);
+    statuses.add(first.status);
+  });
   assert.deepEqual([...statuses].sort(), [200, 400, 409, 410]);
+});
+
+test("a handler that trusts its page, or gets an old page's request, never fails either", slow, async () => {
+  const answer = () => streamOf(textChunks(["ok"]));
+  await forEachCase(async (seed, chat, body) => {
+    const given = [{ seed: undefined }, { seed: undefined, history: false }, { trustParts: true }][seed % 3];
+    const app = chatApp(tailrace, { ...given, answer });
+    if (given.history !== false) await store(app.prefix, chat);
+    const headers = { "content-type": "application/json", ...(seed % 5 === 0 && { "idempotency-key": "key" }) };
+    const response = await app.route({ body, headers });
+    // An old page shows the message only of the reason "failed".
+    assert.ok((await response.text()).includes("Reload the page") || response.status < 500, `${app.errors}`);
+    const next = await app.post({ message: said("user", "next") });
+    assert.ok(!(await next.text()).includes('"error"') && next.status === 200, `${app.errors}`);
+  });
 });

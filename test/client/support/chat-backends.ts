@@ -27,12 +27,13 @@ export async function startBackend(language: (typeof languages)[number], nodeUrl
     url,
     output: () => server.output(),
     /** Resolves when the answer has moved into the chat. */
-    async post(user: string, body: string | Uint8Array | object) {
+    async post(user: string, body: string | object) {
+      const bytes = body instanceof Uint8Array ? new Uint8Array(body) : undefined;
       const response = await fetch(`${url}/${user}`, {
         method: "POST",
         // A server may close the connection of a body that it rejects.
         headers: { "content-type": "application/json", connection: "close" },
-        body: typeof body === "string" || body instanceof Uint8Array ? body : JSON.stringify({ id: "c", ...body }),
+        body: typeof body === "string" ? body : (bytes ?? JSON.stringify({ id: "c", ...body })),
       });
       return { status: response.status, text: await response.text() };
     },

@@ -7,7 +7,7 @@ import { serve } from "@hono/node-server";
 import { handleChat } from "../../../src/client/ai/index.ts";
 import { connect } from "../../../src/client/index.ts";
 
-const tailrace = connect(process.argv[2]);
+const tailrace = connect(process.argv[2] ?? "");
 const chatMaxBytes = Number(process.argv[3]);
 
 let stallMs = 0;

@@ -112,6 +112,14 @@ for (const language of languages) {
       );
     }
 
+    test("text counts three times toward the size of a body", slow, async () => {
+      await using backend = await startBackend(language, node.url);
+      assert.equal(
+        (await backend.post(`u${users++}`, asking(`["${"é".repeat(8e6)}","${"a".repeat(30e6)}"]`))).status,
+        413,
+      );
+    });
+
     test("large questions don't add up to more values than a body may have", { ...slow, ...onLinux }, () =>
       measured("many large questions", async (backend, user) => {
         const statuses: number[] = [];

@@ -10,6 +10,8 @@ import { isObject, narrowed } from "./values.ts";
 
 /** A body with the whole history of a full chat still gets its proper error. */
 const bodyExtraBytes = 1 << 20;
+/** Text counts three times toward this, or toward a higher limit of the body: an escape may triple a character. */
+const escapedMaxBytes = 65 << 20;
 const stepBytes = 256 << 10;
 /** Cloudflare doesn't let one request wake another, so an upload polls whether it was evicted. */
 const evictionPollMs = 250;
@@ -51,6 +53,7 @@ async function readText(
     for (;;) {
       const { done, value } = await reader.read().catch(() => Promise.reject(new InvalidRequest(malformed)));
       if (isEvicted) throw busy(`A stalled upload has ended, because one user's requests have ${maxBytes} bytes`);
+      if (done && upload.bytes + 2 * scan.textBytes > Math.max(maxBytes, escapedMaxBytes)) throw tooLarge(chatMaxBytes);
       if (done) return texts.join("") + orMalformed(() => decoder.decode());
       const bytes = upload.bytes + value.length;
       if (bytes > maxBytes) throw tooLarge(chatMaxBytes);
@@ -86,10 +89,10 @@ const backslash = 0x5c;
 /** Measures JSON without checking its grammar. */
 class Scan {
   maxDepth = 0;
+  /** Of the strings that have ended. */
+  textBytes = 0;
   #depth = 0;
   #values = 0;
-  /** Of the strings that have ended. */
-  #textBytes = 0;
   #isInString = false;
   #isEscaped = false;
   /** These two describe the current string, or else the last one. */
@@ -108,7 +111,7 @@ class Scan {
     if (this.#values > valuesMax) {
       throw new InvalidRequest(`The body has more values than the limit of ${valuesMax}. ${sendLess}`);
     }
-    if (this.#textBytes + (this.#isInString && this.#isText ? this.#stringBytes : 0) > textMaxBytes) {
+    if (this.textBytes + (this.#isInString && this.#isText ? this.#stringBytes : 0) > textMaxBytes) {
       throw new InvalidRequest(`The body has more text than the limit of ${textMaxBytes} bytes. ${sendLess}`);
     }
   }
@@ -132,7 +135,7 @@ class Scan {
     this.#stringBytes += at - start;
     if (at === bytes.length) return at;
     this.#isInString = false;
-    if (isText) this.#textBytes += this.#stringBytes;
+    if (isText) this.textBytes += this.#stringBytes;
     return at + 1;
   }
 

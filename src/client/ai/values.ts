@@ -53,6 +53,15 @@ export function sliceOf(text: string, start: number, length: number): string {
 
 /** A stretch of JSON in ASCII. Otherwise one emoji doubles the memory of all that is joined with it, or parsed from it. */
 export function narrowed(json: string): string {
-  const escaped = json.replace(/[\u0080-\uffff]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`);
-  return new TextDecoder().decode(new TextEncoder().encode(escaped));
+  if (!/[\u0080-\uffff]/.test(json)) return new TextDecoder().decode(new TextEncoder().encode(json));
+  const bytes = new Uint8Array(json.length * 6);
+  let end = 0;
+  for (let at = 0; at < json.length; at++) {
+    const unit = json.charCodeAt(at);
+    bytes[end++] = unit < 0x80 ? unit : 0x5c;
+    if (unit < 0x80) continue;
+    bytes[end++] = 0x75;
+    for (let shift = 12; shift >= 0; shift -= 4) bytes[end++] = "0123456789abcdef".charCodeAt((unit >> shift) & 15);
+  }
+  return new TextDecoder().decode(bytes.subarray(0, end));
 }

@@ -18,6 +18,8 @@ from ._values import narrowed
 
 _BODY_EXTRA_BYTES = 1 << 20
 """A body with the whole history of a full chat still gets its proper error."""
+_ESCAPED_MAX_BYTES = 65 << 20
+"""Text counts three times toward this, or toward a higher limit of the body: an escape may triple a character."""
 _STEP_BYTES = 32 << 10
 
 _MALFORMED = "The body must be JSON in UTF-8, with finite numbers"
@@ -65,6 +67,8 @@ async def _read(chunks: AsyncIterable[bytes], data: bytearray, scan: "_Scan", ho
             scan.add(step)
             data += narrowed(decoder.decode(step))
             await asyncio.sleep(0)
+    if size + 2 * scan.text_bytes > max(max_bytes + _BODY_EXTRA_BYTES, _ESCAPED_MAX_BYTES):
+        raise too_large(max_bytes)
     decoder.decode(b"", final=True)
     return size
 
@@ -78,7 +82,7 @@ class _Scan:
 
     def __init__(self) -> None:
         self.max_depth = self._depth = self._values = 0
-        self._text_bytes = 0
+        self.text_bytes = 0
         """Of the strings that have ended."""
         self._is_in_string = False
         self._string_bytes, self._is_text = 0, False
@@ -98,7 +102,7 @@ class _Scan:
             raise BadRequestError(_TOO_DEEP)
         if self._values > VALUES_MAX:
             raise BadRequestError(f"The body has more values than the limit of {VALUES_MAX}. {_SEND_LESS}")
-        if self._text_bytes + (self._string_bytes if self._is_in_string and self._is_text else 0) > TEXT_MAX_BYTES:
+        if self.text_bytes + (self._string_bytes if self._is_in_string and self._is_text else 0) > TEXT_MAX_BYTES:
             raise BadRequestError(f"The body has more text than the limit of {TEXT_MAX_BYTES} bytes. {_SEND_LESS}")
 
     def _without_strings(self, data: bytes) -> bytes:
@@ -110,7 +114,7 @@ class _Scan:
                     self._string_bytes, self._is_text = 0, False
                     syntax.append(b'"')
                 elif self._is_text:
-                    self._text_bytes += self._string_bytes
+                    self.text_bytes += self._string_bytes
             if self._is_in_string:
                 self._string_bytes += len(stretch)
                 self._is_text = self._is_text or not stretch.isascii()

@@ -10,7 +10,7 @@ import { limits } from "../../src/client/ai/limits.ts";
 import { changeOf, turnRequestOf } from "../../src/client/ai/next-turn.ts";
 import { split } from "../../src/client/ai/pieces.ts";
 import { problemOf } from "../../src/client/ai/request.ts";
-import { requestOf, streamOf } from "./support/chat-app.ts";
+import { requestOf, said, streamOf } from "./support/chat-app.ts";
 
 const asJson = (value) => JSON.parse(JSON.stringify(value));
 const stored = (values) => values.map((value, offset) => ({ text: JSON.stringify(value), position: `${offset}@` }));
@@ -51,6 +51,19 @@ for (const { name, chat, body, trustParts, turn, status } of vectors.requests) {
     else assert.deepEqual(asJson(decide()), turn);
   });
 }
+
+test("a trusted page that lacks an empty, stopped answer leaves it behind its question", async () => {
+  const stopped = { id: "a1", role: "assistant", parts: [], metadata: { closeReason: "stopped" } };
+  const state = { ...emptyLog.state, messages: [said("user", "q1"), stopped], turns: [{ answerId: "a1" }] };
+  const historyAfter = async (...earlier) => {
+    const messages = [...earlier, said("user", "q2")];
+    const request = await turnRequestOf({ id: "c", messages, chatIntent: { seen: "a1", count: 2 } }, undefined);
+    return changeOf(state, request, { isTrusted: true, isTrimmed: false, isNew: false, seed: [] }).history;
+  };
+  assert.equal(await historyAfter(said("user", "q1")), undefined);
+  assert.deepEqual(await historyAfter(said("system", "s"), said("user", "q1")), [said("system", "s"), "q1", "a1"]);
+  assert.deepEqual(await historyAfter(said("system", "s")), [said("system", "s")]);
+});
 
 test("the limits are the protocol's", () => assert.deepEqual(limits, vectors.limits));
 

@@ -112,7 +112,30 @@ for (const place of ["the cluster", "Postgres"]) {
   });
 }
 
+test("a list by the last turn reads no renamed chat, which would renew it", slow, async () => {
+  using app = chatApp(tailrace);
+  await ask(app, "a", "b");
+  for (const title of "12") await renameChat({ ...app.options, chatId: "a", title });
+  const unread = { services: tailrace.services, stream: () => assert.fail("a chat was read") };
+  const { chats } = await app.transport({ tailrace: unread }).list({ order: "lastTurn", renew: false });
+  assert.deepEqual(
+    chats.map(({ title }) => title),
+    ["b", "2"],
+  );
+});
+
 describe("with a store", needsPostgres, () => {
+  test("a moved chat keeps its place in both orders", slow, async () => {
+    using app = chatApp(tailrace);
+    await ask(app, "a", "b", "c", "a");
+    await renameChat({ ...app.options, chatId: "b", title: "renamed" });
+    const lists = () => Promise.all([app.transport().list(), app.transport().list({ order: "lastTurn" })]);
+    const before = await lists();
+    app.options.store = database;
+    await moveChats(app.options);
+    assert.deepEqual([await lists(), await idsOf(app, { order: "lastTurn" })], [before, [..."acb"]]);
+  });
+
   test("a store or a backend without the order lists the newest first, and the list says so", slow, async () => {
     const { read, append, list, delete: remove } = database;
     using app = chatApp(tailrace, { store: { read, append, list, delete: remove } });

@@ -52,6 +52,21 @@ async def test_a_chat_rises_with_a_question_but_not_with_a_rename(app):
 
 
 @with_postgres
+async def test_a_moved_chat_keeps_its_place_in_both_orders(app):
+    in_store, app.chats = app.chats, Chats(app.client)
+    await ask(app, "a", "b", "c", "a")
+    for title in "12":
+        await app.chats.rename(app.prefix, "b", title)
+    *_, first, second = [record async for record in app.client.stream(f"{app.prefix}chats/b").read()]
+    assert first.json()["lastTurnMs"] == second.json()["lastTurnMs"]
+    await app.client.stream(f"{app.prefix}chats/b").append(second.text.split(',"lastTurnMs"')[0] + "}")
+    app.chats = in_store
+    await in_store.move_to_store(app.prefix)
+    assert await listed(app, limit=2, order="lastTurn") == ("lastTurn", [*"acb"])
+    assert await listed(app, limit=2) == (None, [*"cba"])
+
+
+@with_postgres
 async def test_both_orders_page_through_1100_chats(app):
     async with app.store._pool.connection() as connection:
         rows = """insert into tailrace_chats select %s, n, at, '', to_timestamp(n + at * (5000 - 2 * n)), '', '{}'

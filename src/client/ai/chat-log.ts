@@ -24,7 +24,7 @@ export interface NewRecord {
   readonly title: string;
   /** The chat's messages after this record. Absent if the record is only a piece. Don't change them. */
   readonly messages?: readonly UIMessage[] | undefined;
-  /** When the chat was created, if it moves from the cluster. */
+  /** The record's time, if its chat moves from the cluster. The first record has the chat's creation time. */
   readonly created?: Date | undefined;
 }
 

@@ -19,7 +19,11 @@ export type Entry = Header &
     | { readonly type: "seed"; readonly messages: readonly UIMessage[] }
     | ({ readonly type: "turn"; readonly hash: string; readonly tab?: string | undefined } & Change)
     | ({ readonly type: "answer" } & Answer)
-    | { readonly type: "title" }
+    | {
+        readonly type: "title";
+        /** In the cluster: the time of the chat's last turn. Lists see only the last record. */
+        readonly lastTurnMs?: number | undefined;
+      }
   );
 
 /** A turn's changes to the messages, in this order. */

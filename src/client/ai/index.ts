@@ -5,7 +5,7 @@
  */
 export { ChatError, type ChatErrorReason } from "./chat-error.ts";
 export { type AnswerRequest, type HandleChatOptions, handleChat } from "./handler.ts";
-export type { ChatList, ChatListOptions, ListedChat } from "./list.ts";
+export type { ChatList, ChatListOptions, ChatOrder, ListedChat } from "./list.ts";
 export {
   deleteChat,
   moveAnswer,

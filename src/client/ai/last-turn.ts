@@ -101,8 +101,16 @@ function candidateOf(stream: Stream): Candidate {
   const { id, preview, created, lastAppendTime, state } = stream;
   if (state === StreamState.UNAVAILABLE) return { stream, id, timeMs: Number.MAX_SAFE_INTEGER, isExact: false };
   const start = (bytes: number) => new TextDecoder().decode(preview?.subarray(0, bytes));
+  const renamedMs = lastTurnOfRename(start(previewBytes));
+  if (renamedMs !== undefined) return { stream, id, timeMs: renamedMs, isExact: true };
   const endsInTurn = headerIn(start(headerMaxBytes)) !== undefined && !noTurnPattern.test(start(previewBytes));
   return { stream, id, timeMs: dateOf(lastAppendTime ?? created).getTime(), isExact: endsInTurn || !lastAppendTime };
+}
+
+function lastTurnOfRename(text: string): number | undefined {
+  const rename = noTurnPattern.exec(text)?.[0];
+  const timeMs = rename && /^,\s*"lastTurnMs":\s*(\d{1,15})[,}]/.exec(text.slice(rename.length))?.[1];
+  return timeMs ? Number(timeMs) : undefined;
 }
 
 function compare(a: Rank, b: Rank): number {
@@ -119,7 +127,9 @@ export async function readLastTurn(
     let count = 0;
     let turn: { readonly text: string; readonly time: Date } | undefined;
     for await (const record of recordsOf(tailrace, name, { from: { last }, linearizable: true, signal })) {
-      if (!noTurnPattern.test(record.text)) turn = record;
+      const renamedMs = lastTurnOfRename(record.text);
+      if (renamedMs !== undefined) turn = { text: record.text, time: new Date(renamedMs) };
+      else if (!noTurnPattern.test(record.text)) turn = record;
       count++;
     }
     if (!turn && count >= last) continue;

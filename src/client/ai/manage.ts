@@ -10,6 +10,7 @@ import type { PageClient } from "../page-client.ts";
 import { ChatError, InvalidRequest, toChatError, tooLarge } from "./chat-error.ts";
 import { type ChatLog, emptyLog, hasNothingToMove } from "./chat-log.ts";
 import { headerIn, titleMaxLength, titleOf } from "./entries.ts";
+import { readLastTurn } from "./last-turn.ts";
 import { answersPrefix, type ChatPlace, chatName, liveName, placeOf, sharesPrefix } from "./names.ts";
 import { throwStoreError } from "./store.ts";
 import { type ChatOptions, defaultChatMaxBytes, StoredChat } from "./stored-chat.ts";
@@ -49,7 +50,8 @@ export async function renameChat(options: OneChatOptions & { readonly title: str
     // A full chat can be renamed, but not for ever.
     if (log.bytes > 2 * chatMaxBytes) throw tooLarge(chatMaxBytes);
     const answerId = state.turns.at(-1)?.answerId ?? "";
-    return await chat.append(log, { chatId, answerId, title, type: "title" }, state);
+    const lastTurnMs = options.store ? undefined : (await readLastTurn(options, chatName(options)))?.getTime();
+    return await chat.append(log, { chatId, answerId, title, type: "title", lastTurnMs }, state);
   });
 }
 

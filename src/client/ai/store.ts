@@ -5,7 +5,7 @@
 import { encodeName } from "../../model/name-segment.ts";
 import { ChatError } from "./chat-error.ts";
 import { type ChatRecords, type NewRecord, offsetAfter } from "./chat-log.ts";
-import { headerIn } from "./entries.ts";
+import { type Header, headerIn } from "./entries.ts";
 import type { ChatList } from "./list.ts";
 
 export interface ChatKey {
@@ -62,6 +62,19 @@ export function recordsInStore(store: ChatStore, chat: ChatKey): ChatRecords {
       return isStored ? positionOf(offset, record.text) : undefined;
     },
   };
+}
+
+/**
+ * Begins a moved chat with an empty piece, which has the creation time. The seed's row can then have the time of the last
+ * turn. It does nothing if the chat has a record.
+ */
+export async function beginMove(
+  records: ChatRecords,
+  { chatId, answerId, title }: Header,
+  created: Date,
+): Promise<void> {
+  const text = JSON.stringify({ chatId, answerId, title, type: "piece", id: "", text: "" });
+  await records.append(undefined, { text, title, created });
 }
 
 /** A store may throw its own `ChatError`, for example for a quota. */

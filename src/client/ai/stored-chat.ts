@@ -31,8 +31,9 @@ import {
 import { type ChatState, unmovedTurn, withAnswer } from "./chat-state.ts";
 import { recordsInStream } from "./chat-stream.ts";
 import type { Answer } from "./entries.ts";
+import { readLastTurn } from "./last-turn.ts";
 import { answerName, answersPrefix, type ChatPlace, chatName, liveName } from "./names.ts";
-import { type ChatStore, recordsInStore, throwStoreError } from "./store.ts";
+import { beginMove, type ChatStore, recordsInStore, throwStoreError } from "./store.ts";
 
 export interface ChatOptions {
   /** Needs `create`, `append`, `view` and `delete` on the prefix. */
@@ -246,7 +247,10 @@ export class StoredChat {
     const { title, messages } = (await this.withLastAnswer(log.state)).state;
     const created = (await tailrace.stream(name).describe())?.created;
     const entry = { chatId, answerId, title, type: "seed", messages } as const;
-    if (!created || !(await appendEntry(this.records, target, entry, { messages, created }))) return true;
+    if (!created) return true;
+    const lastTurn = store?.listByLastTurn && (await readLastTurn(this.options, name));
+    if (lastTurn) await beginMove(this.records, entry, created);
+    if (!(await appendEntry(this.records, target, entry, { messages, created: lastTurn ?? created }))) return true;
     // `deleteChat` deletes the stream first. If it has run meanwhile, the append has brought the chat back.
     if (await tailrace.stream(name).describe()) await this.discard(name);
     else await store?.delete({ owner: prefix, id: chatId }).catch(throwStoreError);

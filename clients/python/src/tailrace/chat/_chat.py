@@ -9,6 +9,7 @@ import contextlib
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass
+from datetime import datetime, timezone
 from typing import TypeVar
 
 from .._client import Client, Stream
@@ -19,10 +20,10 @@ from ._chunks import CompactChunks
 from ._errors import BadRequestError, ChatError
 from ._log import ChatLog
 from ._pace import Pace
-from ._records import ChatKey, ChatStore, RecordsInStore, RecordsInStream, store_errors
+from ._records import ChatKey, ChatStore, RecordsInStore, RecordsInStream, last_turn_ms, store_errors
 from ._state import State
 from ._stored_json import loads
-from ._values import join
+from ._values import dumps, join
 
 Result = TypeVar("Result")
 logger = logging.getLogger("tailrace.chat")
@@ -191,7 +192,15 @@ class Chat:
         messages = (await self.with_last_answer(state)).messages
         seed = self.entry("seed", state.turns[-1].answer_id, state.title) | {"messages": messages}
         info = await self.stream.describe()
-        if info is None or not await self.log.append(seed, self._check_room, info.created):
+        if info is None:
+            return True
+        created = info.created
+        if hasattr(store, "list_by_last_turn") and (time_ms := await last_turn_ms(self.stream)):
+            # An empty piece has the creation time, so that the seed's row can have the time of the last turn.
+            piece = self.entry("piece", state.turns[-1].answer_id, state.title) | {"id": "", "text": ""}
+            await self.log.records.append(None, dumps(piece), state.title, created)
+            created = datetime.fromtimestamp(time_ms / 1000, timezone.utc)
+        if not await self.log.append(seed, self._check_room, created):
             return True
         # A deletion begins with the stream. If one has run meanwhile, the append has brought the chat back.
         if await self.stream.describe():

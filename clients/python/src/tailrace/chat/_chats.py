@@ -11,9 +11,9 @@ from .._errors import Json, TailraceError
 from ._admission import Admission
 from ._chat import Backend, Chat, discard, logged
 from ._errors import BadRequestError, ChatError, chat_error_of
-from ._records import DEFAULT_IDLE_TTL_S, ChatKey, ChatStore, store_errors
+from ._records import DEFAULT_IDLE_TTL_S, ChatKey, ChatStore, last_turn_ms, store_errors
 from ._state import State
-from ._values import shortened
+from ._values import present, shortened
 
 
 class Chats:
@@ -52,7 +52,11 @@ class Chats:
                 # A full chat can be renamed, but not for ever.
                 if chat.log.size > 2 * self._backend.chat_max_bytes:
                     raise ChatError("tooLarge", "This chat is too large. Start a new one.")
-                return state.title == entry["title"] or await chat.append(entry) or None
+                if state.title == entry["title"]:
+                    return True
+                # A list of the cluster's chats sees only the last record.
+                time_ms = None if self._backend.store else await last_turn_ms(chat.stream)
+                return await chat.append(entry | present({"lastTurnMs": time_ms})) or None
 
             await chat.change(append)
 

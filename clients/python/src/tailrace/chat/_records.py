@@ -3,10 +3,12 @@
 A position is `OFFSET@TAG`. The tag tells the record from that of an earlier chat with the same id.
 """
 
+import base64
 import contextlib
+import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, timezone
 from typing import NamedTuple, Protocol, TypeVar
 
 from .._client import Stream
@@ -50,7 +52,7 @@ class NewRecord:
     tag: str
     previous_tag: str | None
     created: datetime | None
-    """When the chat was created, if it moves from the cluster."""
+    """The record's time, if its chat moves from the cluster. The first record has the chat's creation time."""
 
 
 class ChatStore(Protocol):
@@ -127,6 +129,25 @@ class RecordsInStream:
             info = found
         # A trim may have deleted all records.
         return info.start_offset, info.id
+
+
+async def last_turn_ms(stream: Stream) -> int | None:
+    """When the last question or answer was appended, in milliseconds since 1970. None if the stream has neither."""
+    request = {"stream": stream.name, "maxRecords": 1, "consistency": "CONSISTENCY_LINEARIZABLE"}
+    start = {"beforeEnd": 1}
+    with contextlib.suppress(StreamNotFoundError, PositionError):
+        while batches := (await stream._nodes.call("LogService/Read", request | {"start": start})).get("batches"):
+            text = base64.b64decode(batches[0]["records"][0].get("value", "")).decode()
+            if not re.match(NO_TURN_PATTERN, text):
+                whole, _, fraction = batches[0]["appendTime"].rstrip("Z").partition(".")
+                seconds = int(datetime.fromisoformat(whole).replace(tzinfo=timezone.utc).timestamp())
+                return seconds * 1000 + int(f"{fraction:0<3.3}")
+            if isinstance(time_ms := loads(text).get("lastTurnMs"), int):
+                return time_ms
+            if (offset := int(batches[0].get("startOffset", 0))) == 0:
+                break
+            start = {"offset": offset - 1}
+    return None
 
 
 async def within_quota(create: Callable[[float], Awaitable[Result]], idle_ttl_s: float, factor: float = 1) -> Result:

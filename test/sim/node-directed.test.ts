@@ -976,7 +976,7 @@ directed("nodes that copy the catalogue again say how to go on if no leader come
   const { app, scene } = stage;
   app.feed("s", { count: 3 });
   await Promise.all(scene.loops);
-  const corrupted = [scene.cluster.machineOf("b"), scene.cluster.machineOf("c")];
+  const corrupted = [scene.cluster.machineOf("b"), scene.cluster.machineOf("c")] as const;
   const intact = scene.cluster.machineOf("a");
   // The second is corrupted after the first has joined, but before a leader has given that one a vote.
   await Promise.all([intact, ...corrupted].map((machine) => machine.switchOff()));

@@ -119,6 +119,8 @@ async function corruptOnlyVoter(incident: Incident): Promise<void> {
   const files = filesOf(machine, isInJournal ? "journal" : ((await copiesOn(machine)).get(name)?.id ?? 0));
   app.feed(`${name}/later`, { count: 3, replicationFactor: 1 });
   await world.sleep(2_000);
+  // After a crash in that time, damage could hit the last writes, and would look like an incomplete write.
+  if (!machine.server?.node) return;
   machine.kill();
   await machine.switchOff();
   harm(incident, machine, isInJournal ? beforeLaterWrites(files) : files, `killed (for "${name}")`);

@@ -56,8 +56,6 @@ const rejected: Record<string, [limit: number, metadata: () => string]> = {
   "letters and an emoji": [limits.textMaxBytes, () => `"${"a".repeat(60e6)}😀"`],
   "long names": [limits.nameMaxBytes, () => `{${times(3_000, (at) => `"${"a".repeat(20e3)}${at}":0`)}}`],
 };
-/** TypeScript copies these too often while it stores them. */
-const largest = ["a photo of 40 MB", "a string of 60 MB"];
 const accepted: Record<string, () => string | object> = {
   "a photo of 40 MB": () => photo(40e6),
   "a string of 60 MB": () => asking(`"${"a".repeat(60e6)}"`),
@@ -76,10 +74,7 @@ for (const language of languages) {
       await act(backend, `u${users++}`);
       const [stallMs, takenMiB] = [Math.round(await backend.stallMs()), backend.peakMiB() - idleMiB];
       console.log(`${language}, ${name}: held the thread for ${stallMs} ms, took ${takenMiB} MiB above ${idleMiB}`);
-      assert.ok(
-        stallMs < stallMaxMs && (takenMiB < requestMaxMiB || (language === "TypeScript" && largest.includes(name))),
-        `${stallMs} ms, ${takenMiB} MiB`,
-      );
+      assert.ok(stallMs < stallMaxMs && takenMiB < requestMaxMiB, `${stallMs} ms, ${takenMiB} MiB`);
     }
 
     test("many messages don't multiply the cost of a large stored question", { ...slow, ...onLinux }, () =>

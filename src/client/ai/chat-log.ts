@@ -8,7 +8,7 @@ import { type ChatState, emptyChat, fold, type Rewrite, type Turn } from "./chat
 import { type Entry, headerIn } from "./entries.ts";
 import { fieldsForOldReaders, type OldChat, OldRecords, type OldTurn, oldPageTab } from "./old-format.ts";
 import { pacer } from "./pace.ts";
-import { join, split } from "./pieces.ts";
+import { join, splitLazily } from "./pieces.ts";
 import { bytesOf } from "./values.ts";
 
 export interface ChatRecord {
@@ -104,14 +104,20 @@ export async function appendEntry(
 ): Promise<boolean> {
   const { chatId, answerId, title } = entry;
   // Old pages can't join pieces.
-  const parts = entry.type === undefined && entry.added.length > 0 ? [entry] : split(entry);
-  const texts = parts.map((part) =>
-    JSON.stringify({ chatId, answerId, title, ...(part.type && fieldsForOldReaders), ...part }),
-  );
-  if (texts.length > 1) await records.checkRoom?.(texts.reduce((sum, text) => sum + bytesOf(text), 0));
+  const parts = () => (entry.type === undefined && entry.added.length > 0 ? [entry] : splitLazily(entry));
+  const textOf = (part: { readonly type?: string | undefined }) =>
+    JSON.stringify({ chatId, answerId, title, ...(part.type && fieldsForOldReaders), ...part });
+  // The pieces are made twice, so that a photo is never copied whole.
+  let piecesBytes = 0;
+  const pace = pacer();
+  for (const part of parts()) {
+    if (part !== entry) piecesBytes += bytesOf(textOf(part));
+    await pace();
+  }
+  if (piecesBytes > 0) await records.checkRoom?.(piecesBytes);
   let { position } = log;
-  for (const [at, text] of texts.entries()) {
-    const isLast = at === texts.length - 1;
+  for (const part of piecesBytes > 0 ? parts() : [entry]) {
+    const [text, isLast] = [textOf(part), part.type !== "piece"];
     position = await appendRecord(records, position, { text, title, created, messages: isLast ? messages : undefined });
     if (position === undefined) return false;
   }

@@ -4,10 +4,11 @@
  */
 import { generateId } from "ai";
 import { hashOf } from "../common/adapters.ts";
-import { sliceOf } from "./values.ts";
+import { bytesOf, sliceOf } from "./values.ts";
 
 const longMinLength = 128;
-const textMaxLength = 256 << 10;
+/** A UTF-16 unit of JSON takes at most three bytes in a piece, so a piece fits into a record of 1 MiB. */
+export const textMaxLength: number = 256 << 10;
 
 /** Joined, the texts are `JSON.stringify(value)`. Each fits into a piece, and splits no character. */
 export function* jsonTextsOf(value: unknown): Generator<string> {
@@ -21,6 +22,12 @@ export function* jsonTextsOf(value: unknown): Generator<string> {
     }
   }
   yield rest;
+}
+
+export function jsonBytesOf(value: unknown): number {
+  let bytes = 0;
+  for (const text of jsonTextsOf(value)) bytes += bytesOf(text);
+  return bytes;
 }
 
 /** For a value that takes one text, this is the hash of its JSON. */

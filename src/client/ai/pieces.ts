@@ -3,7 +3,8 @@
  * @module
  */
 import { generateId } from "ai";
-import { sliceOf } from "./values.ts";
+import { jsonTextsOf, textMaxLength } from "./json-texts.ts";
+import { narrowed } from "./values.ts";
 
 export interface Piece {
   readonly type: "piece";
@@ -17,20 +18,24 @@ export interface Commit {
   readonly pieces: number;
 }
 
-/** A UTF-16 unit of JSON takes at most three bytes in a piece, so a piece fits into a record of 1 MiB. */
-const pieceMaxLength = 256 << 10;
-
 /** The value itself, or its pieces and their commit. */
 export function split<Value>(value: Value, json: string = JSON.stringify(value)): (Value | Piece | Commit)[] {
-  if (json.length <= pieceMaxLength) return [value];
+  return json.length <= textMaxLength ? [value] : [...splitLazily(value)];
+}
+
+/** Like `split`, but holds only one piece at a time. */
+export function* splitLazily<Value>(value: Value): Generator<Value | Piece | Commit> {
   const id = generateId();
-  const pieces: Piece[] = [];
-  for (let start = 0; start < json.length; ) {
-    const text = sliceOf(json, start, pieceMaxLength);
-    pieces.push({ type: "piece", id, text });
-    start += text.length;
+  let pieces = 0;
+  let last: string | undefined;
+  for (const text of jsonTextsOf(value)) {
+    if (last !== undefined) yield { type: "piece", id, text: last };
+    last = text;
+    pieces++;
   }
-  return [...pieces, { type: "commit", id, pieces: pieces.length }];
+  if (last === undefined || pieces === 1) return yield value;
+  yield { type: "piece", id, text: last };
+  yield { type: "commit", id, pieces };
 }
 
 /**
@@ -44,7 +49,7 @@ export function join<Value extends { readonly type?: string | undefined }>(
   if (record.type !== "piece" && record.type !== "commit") return record as Value;
   const part = record as Piece | Commit;
   const texts = waiting.get(part.id) ?? [];
-  if (part.type === "piece") return void waiting.set(part.id, [...texts, part.text]);
+  if (part.type === "piece") return void waiting.set(part.id, [...texts, narrowed(part.text)]);
   waiting.delete(part.id);
   // A trim may have deleted the first pieces.
   return texts.length === part.pieces ? JSON.parse(texts.join("")) : undefined;

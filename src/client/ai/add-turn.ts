@@ -8,25 +8,28 @@ import type { UIMessage } from "ai";
 import type { Holding } from "./admission.ts";
 import type { AnswerWriter } from "./answer-writer.ts";
 import { ChatError, tooLarge } from "./chat-error.ts";
-import type { ChatLog } from "./chat-log.ts";
+import type { ChatLog, StoredEntry } from "./chat-log.ts";
 import { fold, type Turn, unmovedTurn } from "./chat-state.ts";
-import { type Change, type Entry, titleOf } from "./entries.ts";
+import { type Change, type Entry, type Header, titleOf } from "./entries.ts";
+import { jsonBytesOf } from "./json-texts.ts";
 import { changeOf, repeatedTurn, type TurnRequest } from "./next-turn.ts";
-import { type OldTurn, oldPageTab, oldTurnOf, turnWithoutHistory } from "./old-format.ts";
 import { promptOf } from "./prompt.ts";
 import { defaultChatMaxBytes, type StoredChat } from "./stored-chat.ts";
-import { bytesOf, isEqual } from "./values.ts";
+import { isEqual } from "./values.ts";
 
 export interface TurnOptions {
   readonly writer: AnswerWriter;
   /** Counts the chat, which stays in memory while the model runs. */
   readonly prompt: Holding;
-  /** An old page reads only the answer that its key names, and loads only the old format. */
-  readonly isOldPage: boolean;
-  readonly hasHistory: boolean;
+  /** Whether the page reads only the answer that it has named, so that it can't share that of an equal request. */
+  readonly needsOwnAnswer: boolean;
   /** Undefined if the page is trusted. */
   readonly seed: (() => Promise<readonly UIMessage[]>) | undefined;
+  /** If it returns a function, that makes the turn's record, and earlier answers keep their streams. */
+  readonly formatOf?: ((log: ChatLog) => RecordOf | undefined) | undefined;
 }
+
+export type RecordOf = (turn: Header & Change, messages: readonly UIMessage[]) => StoredEntry;
 
 export interface AddedTurn extends Pick<Turn, "answerId" | "tab"> {
   /** The model's messages. Absent if the chat had the turn already. */
@@ -38,36 +41,11 @@ const shortTurnBytes = 1_000;
 const promptsPerUserMax = 2;
 
 export function addTurn(chat: StoredChat, request: TurnRequest, options: TurnOptions): Promise<AddedTurn> {
-  const { writer, prompt, isOldPage, hasHistory, seed } = options;
-  const { chatId, store, chatMaxBytes = defaultChatMaxBytes } = chat.options;
+  const { writer, prompt, seed } = options;
+  const { chatId, chatMaxBytes = defaultChatMaxBytes } = chat.options;
   const { answerId } = writer;
-  const { hash, sent, continues } = request;
-  const tab = isOldPage ? oldPageTab : request.tab;
-
-  const checkSize = (log: ChatLog, entry: Entry | OldTurn) => {
-    const freeBytes = chatMaxBytes - log.bytes;
-    if (bytesOf(JSON.stringify(entry)) > freeBytes)
-      throw tooLarge(chatMaxBytes, { isFull: freeBytes < shortTurnBytes });
-  };
-  const append = async (log: ChatLog, entry: Entry | OldTurn, messages: readonly UIMessage[]) => {
-    // The answer exists before a page can learn of it, so the writer timeout covers a crash at any later point.
-    await writer.create();
-    return (await chat.append(log, entry, { messages })) && { answerId, tab, asked: promptOf(messages) };
-  };
-
-  const addWithoutHistory = async (log: ChatLog) => {
-    const { title, turns } = log.state;
-    const header = { chatId, answerId, title: title || titleOf(sent) };
-    const { entry, messages, usedBy } = turnWithoutHistory(header, sent, continues, log.old);
-    if (usedBy && (isOldPage || usedBy !== turns.at(-1)?.answerId || usedBy === request.seen)) {
-      throw new ChatError("stale");
-    }
-    if (usedBy) return { answerId: usedBy };
-    checkSize(log, entry);
-    return await append(log, entry, messages);
-  };
-
-  const add = async (log: ChatLog) => {
+  const { hash, tab } = request;
+  return addOnce(chat, request, options, async (log) => {
     if (log.state.turns.length === 0 && request.seen) await chat.checkNotMoved(request.expectsStore);
     const { state, isRunning } = await chat.withLastAnswer(log.state);
     const isNew = state.turns.length === 0 || state.history === "elsewhere";
@@ -75,31 +53,54 @@ export function addTurn(chat: StoredChat, request: TurnRequest, options: TurnOpt
     const change = changeOf(state, request, context);
     const regenerates = isRegeneration(state.messages, change) || undefined;
     const turn: Entry = { chatId, answerId, title: state.title, type: "turn", hash, tab, ...change, regenerates };
-    checkSize(log, turn);
+    checkSize(chat, log, turn);
     const promptsMaxBytes = promptsPerUserMax * chatMaxBytes;
     if (!prompt.grow(log.bytes, promptsMaxBytes)) {
       const limit = `${Math.round(promptsMaxBytes / 2 ** 20)} MiB`;
       const message = `The chats that you run at once may have ${limit} together. Try again when one has ended.`;
       throw new ChatError("unavailable", { message });
     }
-    const staysOld = isOldPage && !store && (isNew || log.old !== undefined);
+    const recordOf = options.formatOf?.(log);
     const previous = unmovedTurn(log.state)?.answerId;
     if (previous !== undefined && isRunning) return await chat.stop(previous).then(() => false as const);
-    if (previous !== undefined && !staysOld && !isNew) {
+    if (previous !== undefined && !recordOf && !isNew) {
       if (await chat.appendAnswer(log, state)) await chat.discard(chat.answerName(previous));
       return false;
     }
     const { messages } = await fold(state, [turn]);
     // A title that the user has not chosen follows an edit of the first question.
     const entry = { ...turn, title: state.title === titleOf(state.messages) ? titleOf(messages) : state.title };
-    return await append(log, staysOld ? oldTurnOf(entry, messages, log.old) : entry, messages);
-  };
+    return { record: recordOf?.(entry, messages) ?? entry, messages };
+  });
+}
 
+/** A record to append, with the model's messages, or a turn that the chat has. False means to decide again. */
+type Decision = { readonly record: StoredEntry; readonly messages: readonly UIMessage[] } | AddedTurn | false;
+
+/** Appends the record that `decide` returns, unless an earlier try of the request has done so. */
+export function addOnce(
+  chat: StoredChat,
+  request: TurnRequest,
+  { writer, needsOwnAnswer }: TurnOptions,
+  decide: (log: ChatLog) => Decision | Promise<Decision>,
+): Promise<AddedTurn> {
+  const { answerId } = writer;
   return chat.withLog<AddedTurn>(async (log) => {
     const named = log.state.turns.find((turn) => turn.answerId === answerId);
-    const repeated = named ?? (isOldPage ? undefined : repeatedTurn(log.state, request));
-    return repeated ?? (await (hasHistory ? add(log) : addWithoutHistory(log)));
+    const repeated = named ?? (needsOwnAnswer ? undefined : repeatedTurn(log.state, request));
+    const decision = repeated ?? (await decide(log));
+    if (!decision || !("record" in decision)) return decision;
+    const { record, messages } = decision;
+    // The answer exists before a page can learn of it, so the writer timeout covers a crash at any later point.
+    await writer.create();
+    return (await chat.append(log, record, { messages })) && { answerId, tab: request.tab, asked: promptOf(messages) };
   });
+}
+
+export function checkSize({ options }: StoredChat, log: ChatLog, record: StoredEntry): void {
+  const { chatMaxBytes = defaultChatMaxBytes } = options;
+  const freeBytes = chatMaxBytes - log.bytes;
+  if (jsonBytesOf(record) > freeBytes) throw tooLarge(chatMaxBytes, { isFull: freeBytes < shortTurnBytes });
 }
 
 /** Whether the change only drops answers and later turns, and leaves its question as it is. */

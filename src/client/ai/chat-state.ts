@@ -18,7 +18,6 @@ export interface ChatState extends Keeping {
   /** If the last turn regenerates, and has no answer yet: the messages that its question has replaced. */
   readonly replaced?: readonly UIMessage[] | undefined;
   readonly turns: readonly Turn[];
-  readonly old?: undefined;
 }
 
 interface Keeping {

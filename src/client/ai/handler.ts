@@ -12,7 +12,8 @@ import { readJson } from "./body.ts";
 import { type ChatErrorReason, InvalidRequest, toChatError } from "./chat-error.ts";
 import { jsonHashOf } from "./json-texts.ts";
 import { turnRequestOf } from "./next-turn.ts";
-import { answerIdHeader, errorForOldPage, historyRequired } from "./old-format.ts";
+import { answerIdHeader, historyRequired } from "./old-format.ts";
+import { addOldPageTurn, addTurnWithoutHistory, errorForOldPage } from "./old-requests.ts";
 import { type Accepted, type Body, problemOf } from "./request.ts";
 import { readStore } from "./store-requests.ts";
 import { type ChatOptions, defaultChatMaxBytes, StoredChat } from "./stored-chat.ts";
@@ -128,11 +129,11 @@ async function ask<Message extends UIMessage>(
     // The model gets the messages as they will be stored.
     const seed = async () => JSON.parse(JSON.stringify((options.seed && (await options.seed({ chatId, body }))) || []));
     try {
-      return await addTurn(chat, request, {
+      const addTo = !hasHistory ? addTurnWithoutHistory : isOldPage ? addOldPageTurn : addTurn;
+      return await addTo(chat, request, {
         writer,
         prompt,
-        isOldPage,
-        hasHistory,
+        needsOwnAnswer: isOldPage,
         seed: isTrusted ? undefined : seed,
       });
     } finally {

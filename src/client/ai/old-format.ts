@@ -4,11 +4,9 @@
  * @module
  */
 import { generateId, type UIMessage } from "ai";
-import { ChatError } from "./chat-error.ts";
 import type { Rewrite, Turn } from "./chat-state.ts";
 import type { Entry, Header } from "./entries.ts";
-import { approvalsIn, withCallsClosed } from "./tool-calls.ts";
-import { isEqual } from "./values.ts";
+import { approvalsIn } from "./tool-calls.ts";
 
 export interface OldTurn extends Header {
   readonly type?: undefined;
@@ -100,46 +98,7 @@ function withMessage(messages: readonly UIMessage[], message: UIMessage | undefi
   return messages.map((each) => (each.id === message.id ? message : each));
 }
 
-/** The record that takes an old chat to these messages. */
-export function oldTurnOf(
-  { chatId, answerId, title, continues }: Header & { readonly continues?: string | undefined },
-  messages: readonly UIMessage[],
-  { trimmed, stored }: Pick<OldChat, "trimmed" | "stored"> = { trimmed: 0, stored: [] },
-): OldTurn {
-  const changed = messages.findIndex((message, at) => !isEqual(message, stored[at]));
-  const same = changed === -1 ? messages.length : changed;
-  const continued = messages.find(({ id }) => id === continues);
-  return { chatId, answerId, title, continued, kept: trimmed + same, added: messages.slice(same) };
-}
-
-/** Whether the chat was written with `history: false`, so that its messages are elsewhere. */
-export function lacksHistory({ history }: { readonly history: string }): boolean {
-  return history === "elsewhere";
-}
-
-/** With `history: false`: the record of a request, the model's messages, and the answer that has used its approval. */
-export function turnWithoutHistory(
-  header: Header,
-  sent: readonly UIMessage[],
-  continues: string | undefined,
-  old: OldChat | undefined,
-): { entry: OldTurn; messages: UIMessage[]; usedBy: string | undefined } {
-  const continued = sent.find(({ id }) => id === continues);
-  const users = approvalsIn(continued, "approval-responded").map((id) => old?.approvals.get(id));
-  return {
-    entry: { ...header, continued, kept: 0, added: [] },
-    messages: sent.map((message) => (message === continued ? message : withCallsClosed(message))),
-    usedBy: users.find(Boolean),
-  };
-}
-
 /** After a tool's result, every tab may continue the message. With one key, the model is called once. */
 export function keyAfter(continuedAnswerId: string | undefined): string {
   return continuedAnswerId?.replace(/(?:-step(\d+))?$/, (_, step = 0) => `-step${Number(step) + 1}`) ?? generateId();
-}
-
-/** An old page shows the message only of a reason that it knows. */
-export function errorForOldPage(error: ChatError): ChatError {
-  if (error.reason === "stale") return new ChatError("failed", { message: "This chat has changed. Reload the page." });
-  return error.reason === "tooLarge" ? new ChatError("quota", { message: error.message }) : error;
 }

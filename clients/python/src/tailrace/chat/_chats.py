@@ -41,14 +41,20 @@ class Chats:
     async def read(self, prefix: str, chat_id: str) -> list[Json]:
         """Returns the messages. An answer that still runs has the `closeReason` "stopped" in its metadata."""
         with self._open(prefix, chat_id) as chat:
-            return list((await chat.change(lambda state: chat.with_last_answer(_existing(state)))).messages)
+
+            async def read(state: State) -> State:
+                await _check_exists(chat, state)
+                return await chat.with_last_answer(state)
+
+            return list((await chat.change(read)).messages)
 
     async def rename(self, prefix: str, chat_id: str, title: str) -> None:
         """Keeps the first 100 characters of the title."""
         with self._open(prefix, chat_id) as chat:
 
             async def append(state: State) -> bool | None:
-                entry = chat.entry("title", _existing(state).turns[-1].answer_id, shortened(title))
+                await _check_exists(chat, state)
+                entry = chat.entry("title", state.turns[-1].answer_id, shortened(title))
                 # A full chat can be renamed, but not for ever.
                 if chat.log.size > 2 * self._backend.chat_max_bytes:
                     raise ChatError("tooLarge", "This chat is too large. Start a new one.")
@@ -66,6 +72,7 @@ class Chats:
         with self._open(prefix, chat_id) as chat:
             # The stream comes first, because its chat would move into the store again.
             await chat.stream.delete()
+            await chat.check_not_moved()
             if store:
                 with store_errors():
                     await store.delete(chat.key)
@@ -110,12 +117,12 @@ class Chats:
             raise chat_error_of(cause) from cause
 
 
-def _existing(state: State) -> State:
+async def _check_exists(chat: Chat, state: State) -> None:
     if not state.turns:
+        await chat.check_not_moved()
         raise ChatError("gone")
     if not state.has_history:
         raise BadRequestError("This chat was written with history: false")
-    return state
 
 
 async def _stays(chat: Chat) -> bool:

@@ -25,7 +25,8 @@ from ._values import dumps, present
 _KEEP_ALIVE_S = 5
 _TRANSIENT_KEPT_S = 2
 """Transient data doesn't move, so tabs get this long to read it."""
-_EVENT_HEADERS = {"cache-control": "no-store, no-transform", "x-accel-buffering": "no"}
+_EVENT_HEADERS = {"cache-control": "no-store, no-transform", "x-accel-buffering": "no", "content-encoding": "identity"}
+"""Proxies and middleware buffer what they compress, but leave a response with an encoding alone."""
 
 
 @dataclass(frozen=True)
@@ -112,7 +113,10 @@ async def _ask(
     chat: Chat, body: Json, key: str | None, answer: Answer, respond: _Respond, *, trust_parts: bool
 ) -> None:
     if key and "chatIntent" not in body:
-        raise ChatError("failed", "This page is from version 0.3. Reload it.")
+        # Such a page shows only the message of a ChatError.
+        outdated = ChatError("failed", "This page is from version 0.3. Reload it.")
+        outdated.status = 400
+        raise outdated
     # Parsing and hashing a large body each take a while.
     await asyncio.sleep(0)
     request, writer = TurnRequest(body, key, trusts_parts=trust_parts), AnswerWriter(chat)
@@ -130,7 +134,7 @@ async def _ask(
         return await discard(writer.stream) if writer.is_created else None
 
     async def chunks() -> AsyncIterator[Any]:
-        given = answer(Turn(chat.key.id, prompt_of(messages), request.continues or writer.answer_id, body))
+        given = answer(Turn(chat.key.id, await prompt_of(messages), request.continues or writer.answer_id, body))
         source = await given if isinstance(given, Awaitable) else given
         try:
             async for chunk in source:

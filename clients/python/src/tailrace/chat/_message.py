@@ -1,12 +1,12 @@
 """Builds an assistant's message from its chunks, with the result that the AI SDK has in the page."""
 
 import contextlib
-import json
 from collections.abc import Iterable
 from typing import Any
 
 from .._errors import CloseReason, Json
 from ._calls import approval_of, is_call
+from ._stored_json import loads
 from ._values import present
 
 _STATES = {
@@ -125,7 +125,7 @@ class MessageBuilder:
             text = call.get("rawInput", "") + chunk["inputTextDelta"]
             values = {"rawInput": text, **_picked(call, "inputEncoding")}
             with contextlib.suppress(ValueError):
-                values["input"] = text if "inputEncoding" in values else json.loads(text)
+                values["input"] = text if "inputEncoding" in values else loads(text)
         elif not is_input:
             kept: tuple[str, ...] = ("input", "rawInput") if state == "output-error" else ("input",)
             values |= {name: call[name] for name in kept if name in call}

@@ -13,6 +13,7 @@ from ._answer import AnswerWriter
 from ._calls import is_call
 from ._chat import Chat, discard, logged
 from ._errors import ChatError, too_large
+from ._pace import Pace
 from ._request import TurnRequest
 from ._state import State, StoredTurn, index_of, title_of
 from ._values import dumps, present
@@ -74,9 +75,9 @@ async def clean_up(chat: Chat, writer: AnswerWriter, error: ChatError) -> None:
             await chat.move_answer()
 
 
-def prompt_of(messages: tuple[Json, ...]) -> list[Json]:
+async def prompt_of(messages: tuple[Json, ...]) -> list[Json]:
     """A copy without what providers reject, which would fail each later turn."""
-    copies = []
+    pace, copies = Pace(), []
     for message in messages:
         parts = [one for one in message["parts"] if not is_call(one) or one.get("state") != "input-streaming"]
         metadata = message.get("metadata")
@@ -85,6 +86,7 @@ def prompt_of(messages: tuple[Json, ...]) -> list[Json]:
             last = max((at for at, part in enumerate(parts) if _is_result(part)), default=-1)
             parts = [one for at, one in enumerate(parts) if at <= last or one["type"] not in ("text", "reasoning")]
         copies.append(_copy_of(message | {"parts": parts}))
+        await pace.step()
     return copies
 
 

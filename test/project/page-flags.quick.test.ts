@@ -17,7 +17,7 @@ const invocation = new RegExp(`(?:${launcher.source})tailrace (?:-- )?(.*?)(?= [
 /** Flags that pages mention without their command, and that belong to Helm, Docker, flyctl and others. */
 const foreignFlags = [
   ...["--atomic", "--rollback-on-failure", "--no-hooks", "--dry-run", "--set", "--stop-timeout", "--flycast"],
-  ...["--exclude-machines", "--cacert"],
+  ...["--exclude-machines", "--cacert", "--enable-row-security"],
   ...["--protocol", "--data-binary", "--auth-no-challenge", "--unstable-no-legacy-abort", "--rounds", "--peers"],
   "--install",
 ];

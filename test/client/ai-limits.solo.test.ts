@@ -59,6 +59,7 @@ const rejected: Record<string, [limit: number, metadata: () => string]> = {
 const accepted: Record<string, () => string | object> = {
   "a photo of 40 MB": () => photo(40e6),
   "a string of 60 MB": () => asking(`"${"a".repeat(60e6)}"`),
+  "60 MB of short strings": () => asking(JSON.stringify(times(14_500, (at) => `${at}`.padEnd(4_100, "a")))),
   "the longest text": () => asking(`"${"aé\\n😀".repeat((limits.textMaxBytes - 9) / 9)}"`),
   "the most fields": () => asking(JSON.stringify(fields(limits.turnValuesMax - 10))),
   "the most numbers": () => asking(JSON.stringify(times(limits.turnValuesMax - 10, (at) => at / 7e-100))),

@@ -9,7 +9,7 @@ import { type Entry, headerIn } from "./entries.ts";
 import { fieldsForOldReaders, type OldChat, OldRecords, type OldTurn, oldPageTab } from "./old-format.ts";
 import { pacer } from "./pace.ts";
 import { join, splitLazily } from "./pieces.ts";
-import { bytesOf } from "./values.ts";
+import { bytesOf, copyOf } from "./values.ts";
 
 export interface ChatRecord {
   readonly text: string;
@@ -95,13 +95,16 @@ export async function readLog(
   return { state: await fold(state, entries), position, bytes, isTrimmed, pieces, old: old.chat };
 }
 
-/** Returns false if the chat has changed since `log` was read. */
+/**
+ * Returns undefined if the chat has changed since `log` was read. Otherwise it returns the log to read on from, which
+ * includes an entry that took pieces: reading a photo back would hold it twice.
+ */
 export async function appendEntry(
   records: ChatRecords,
   log: ChatLog,
   entry: StoredEntry,
   { messages, created }: Pick<NewRecord, "messages" | "created">,
-): Promise<boolean> {
+): Promise<ChatLog | undefined> {
   const { chatId, answerId, title } = entry;
   // Old pages can't join pieces.
   const parts = () => (entry.type === undefined && entry.added.length > 0 ? [entry] : splitLazily(entry));
@@ -119,9 +122,11 @@ export async function appendEntry(
   for (const part of piecesBytes > 0 ? parts() : [entry]) {
     const [text, isLast] = [textOf(part), part.type !== "piece"];
     position = await appendRecord(records, position, { text, title, created, messages: isLast ? messages : undefined });
-    if (position === undefined) return false;
+    if (position === undefined) return undefined;
   }
-  return true;
+  if (piecesBytes === 0 || entry.type === undefined) return log;
+  const state = await fold(log.state, [copyOf(entry)]);
+  return { ...log, state, position, bytes: log.bytes + piecesBytes, old: undefined };
 }
 
 /** Another writer's pieces are no conflict. Otherwise two uploads would restart each other for ever. */

@@ -26,7 +26,7 @@ export function* jsonTextsOf(value: unknown): Generator<string> {
 
 export function jsonBytesOf(value: unknown): number {
   let bytes = 0;
-  for (const text of jsonTextsOf(value)) bytes += bytesOf(text);
+  for (const stretch of stretchesOf(value)) bytes += bytesOf(stretch);
   return bytes;
 }
 
@@ -48,7 +48,8 @@ function* stretchesOf(value: unknown): Generator<string> {
     const long = longs[at] ?? "";
     for (let start = 0; start < long.length; ) {
       const slice = sliceOf(long, start, textMaxLength);
-      yield JSON.stringify(slice).slice(1, -1);
+      // Base64 needs no escapes, and so no copy.
+      yield /[^ !#-[\]-~]/.test(slice) ? JSON.stringify(slice).slice(1, -1) : slice;
       start += slice.length;
     }
   }

@@ -117,11 +117,14 @@ export class StoredChat {
   }
 
   /** Returns false if the chat has changed since `log` was read. @param next The state after the entry. */
-  append(log: ChatLog, entry: StoredEntry, next: Pick<ChatState, "messages">): Promise<boolean> {
-    return appendEntry(this.records, log, entry, next).catch((error: unknown) => {
+  async append(log: ChatLog, entry: StoredEntry, next: Pick<ChatState, "messages">): Promise<boolean> {
+    const after = await appendEntry(this.records, log, entry, next).catch((error: unknown) => {
       // A move into a store begins by closing the chat's stream.
       throw error instanceof RequestError && error.reason === "STREAM_CLOSED" ? missingStore(error) : error;
     });
+    const known = cached.get(this.#key);
+    if (after && known?.log === log) cached.set(this.#key, { ...known, log: after });
+    return after !== undefined;
   }
 
   /**

@@ -40,7 +40,9 @@ function App({ user, model, transport }: Session) {
     return () => removeEventListener("hashchange", openChat);
   }, [transport]);
   useEffect(() => chat && transport.follow(chat), [transport, chat]);
-  const listed = chats.find(({ id }) => id === chat?.id);
+  // A link may lead to a chat that is older than the list.
+  const linked = chat?.messages.length ? { id: chat.id, title: "" } : undefined;
+  const listed = chats.find(({ id }) => id === chat?.id) ?? (hasOlder ? linked : undefined);
 
   return (
     <div className="app">
@@ -98,7 +100,8 @@ function Toolbar({ id, title, onRename }: { id: string; title: string; onRename:
     if (body) send({ method: "PATCH", body }).then(onRename, alert);
   }
   function remove() {
-    if (confirm(`Delete "${title}"?`)) send({ method: "DELETE" }).then(() => location.replace("#"), alert);
+    if (confirm(`Delete "${title || "this chat"}"?`))
+      send({ method: "DELETE" }).then(() => location.replace("#"), alert);
   }
   return (
     <div className="toolbar">

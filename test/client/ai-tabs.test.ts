@@ -338,6 +338,16 @@ describe("behind a proxy that buffers responses", () => {
   });
 });
 
+test("a following tab that resumes after a failed edit shows the stored messages", { timeout: 120_000 }, async () => {
+  using app = chatApp(tailrace);
+  await ask(await ask(await app.open(), "1"), "2");
+  const chat = await app.open({ follow: true, page: { fetch: () => Promise.reject(new TypeError("offline")) } });
+  await chat.sendMessage({ text: "edited", messageId: chat.messages[0].id });
+  assert.deepEqual(textsOf(chat), ["edited"]);
+  await chat.resumeStream();
+  assert.deepEqual(textsOf(chat).slice(0, 4), turns("1", "2"));
+});
+
 describe("at a backend without the store", () => {
   test("a tab that has seen its chat in a store says so", withStore, async () => {
     using app = chatApp(tailrace, { store: database });
@@ -367,6 +377,9 @@ describe("at a backend without the store", () => {
     ];
     await Promise.all([resumed.resumeStream(), ask(early, "2"), until(() => followed.error !== undefined)]);
     for (const { error } of [resumed, followed, early]) assert.match(`${error}`, /no store/);
+    // A new chat with the same id would never reach the store.
+    for (const chat of [resumed, followed]) assert.equal((await ask(chat, "3")).error?.reason, "unavailable");
+    assert.deepEqual(await app.streams(), []);
   });
 
   test("a following tab names the store until it is back", withStore, async () => {

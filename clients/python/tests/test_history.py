@@ -91,7 +91,7 @@ async def test_a_backend_without_the_store_names_it(app):  # noqa: F811
                 await call(app.prefix, "c/1")
 
         await app.client.stream(f"{app.prefix}live/c_2F1").delete()
-        response = await app.call(message=question("three"), chatIntent={"seen": seen, "store": True})
+        response = await app.call(message=question("three"), chatIntent={"seen": None, "store": True})
         assert (response.status_code, "store" in response.json()["message"]) == (503, True)
 
 

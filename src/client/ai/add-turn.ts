@@ -46,7 +46,8 @@ export function addTurn(chat: StoredChat, request: TurnRequest, options: TurnOpt
   const { answerId } = writer;
   const { hash, tab } = request;
   return addOnce(chat, request, options, async (log) => {
-    if (log.state.turns.length === 0 && request.seen) await chat.checkNotMoved(request.expectsStore);
+    const mayHaveMoved = log.state.turns.length === 0 && (request.seen || request.expectsStore);
+    if (mayHaveMoved) await chat.checkNotMoved(request.expectsStore);
     const { state, isRunning } = await chat.withLastAnswer(log.state);
     const isNew = state.turns.length === 0 || state.history === "elsewhere";
     const context = { isTrusted: !seed, isTrimmed: log.isTrimmed, isNew, seed: isNew && seed ? await seed() : [] };

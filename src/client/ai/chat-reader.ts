@@ -69,6 +69,12 @@ export class ChatReader {
     return (this.#place === "store" || this.#place === "moving") && !this.#context.route.hasStore;
   }
 
+  /** Whether the page expects a store, and the backend has said that it has none. */
+  get missesStore(): boolean {
+    const { expectsStore, hasStore } = this.#context.route;
+    return expectsStore && !hasStore;
+  }
+
   /** A backend has said that it has stored a turn in its store. */
   foundInStore(): void {
     this.#moveTo("store", isStore(this.#place) ? this.#log : emptyLog);
@@ -76,9 +82,8 @@ export class ChatReader {
 
   /** The error for a chat that is nowhere. A backend without the store can't know that the page expects one. */
   gone(error: unknown = new ChatError("gone")): unknown {
-    const { expectsStore, hasStore } = this.#context.route;
     const message = "The backend has no store, but this page expects one. This chat is in that store, or has expired.";
-    return expectsStore && !hasStore ? new ChatError("gone", { message }) : error;
+    return this.missesStore ? new ChatError("gone", { message }) : error;
   }
 
   /** Finds a turn whose response has not come, and so has not told whether the backend has a store. */

@@ -19,7 +19,7 @@ export interface Intent {
   readonly tab?: string | undefined;
   /** The number of the tab's messages. */
   readonly count?: number | undefined;
-  /** Whether the tab has seen this chat in a store, which a backend without one must then not take for deleted. */
+  /** Whether this chat is in a store, as far as the tab knows, which a backend without one must then not take for deleted. */
   readonly store?: boolean | undefined;
   /** Whether `message` has only the last step, so that the requests of an agent don't grow with its steps. */
   readonly isLastStep?: boolean | undefined;

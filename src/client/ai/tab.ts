@@ -173,11 +173,17 @@ export class Tab implements ChatTransport<UIMessage> {
     if (request.headers || request.body || request.metadata) this.#reader.caller = request;
     if (this.#view.kind === "unloaded" && !this.#followed) throw this.#view.error;
     // `follow` must not wait here: a question could start meanwhile, and the SDK would then run two requests.
-    const state = this.#handedOver ?? (await untilAborted(this.#readWhenPosted(), abortSignal));
+    const handedOver = this.#handedOver;
+    const state = handedOver ?? (await untilAborted(this.#readWhenPosted(), abortSignal));
     if (state instanceof ChatError) throw state;
     const turn = state.turns.at(-1);
     if (turn === undefined && (this.#loaded || (this.#followed && this.#seen))) throw this.#reader.gone();
     if (turn === undefined) return null;
+    // The application's own resume gives up a request that has failed.
+    if (this.#followed && !handedOver && this.#outcome.kind === "failed") {
+      this.#outcome = { kind: "open", draft: this.#outcome.draft };
+      this.#outdateView();
+    }
     if (this.#followed) this.#show(this.#followed.chat, state);
     const { answerId, answer, continues } = turn;
     // A replay would put the last answer behind an edit that has failed.
@@ -332,6 +338,8 @@ export class Tab implements ChatTransport<UIMessage> {
     // Once it has asked, only a following tab is sure to have all messages, so only its cut may drop some.
     const loadedSeen = this.#loaded && (this.#loaded.last?.answerId ?? null);
     const mayCut = !isPartial && (sender === "followed" || seen === undefined || seen === loadedSeen);
+    // A question would begin a second chat with the id of one that may have moved.
+    const mayHaveMoved = loadedSeen === null && seen === null && this.#reader.missesStore;
     const intent = {
       seen,
       after: mayCut || messages.at(-1)?.role !== "user" ? after : undefined,
@@ -339,7 +347,7 @@ export class Tab implements ChatTransport<UIMessage> {
       tab: this.#id,
       // A backend that trusts pages must not take a partial list for the history.
       count: messages.length + Number(isPartial),
-      store: this.#reader.isInStore || undefined,
+      store: this.#reader.isInStore || mayHaveMoved || undefined,
       // Programs from before `follow` may read the whole message in their route.
       isLastStep: (this.isFollowed && continues !== undefined && messages.length > 1) || undefined,
     };

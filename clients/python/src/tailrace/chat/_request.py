@@ -38,6 +38,7 @@ class TurnRequest:
         self._seen, self._after = intent.get("seen", _ABSENT), intent.get("after", _ABSENT)
         self.continues: str | None = intent.get("continues")
         self.tab: str | None = intent.get("tab")
+        self.has_seen_turn = isinstance(self._seen, str)
         self.expects_store = intent.get("store") is True
         asks = self.continues is None and self._sent and self._sent[-1].get("role") != "assistant"
         self._question = self._sent[-1] if asks else None

@@ -27,15 +27,12 @@ async def add_turn(
     """Returns the turn, with the model's messages if this request has stored it. None means to try again."""
     if repeated := request.repeated_in(known):
         return repeated, None
+    if not known.turns and (request.has_seen_turn or request.expects_store):
+        await chat.check_not_moved(was_in_store=request.expects_store)
     previous, is_running = await chat.last_answer(known)
     state = known.after(previous) if previous and known.has_history else known
     entry = chat.entry("turn", writer.answer_id, state.title) | present({"hash": request.hash, "tab": request.tab})
-    try:
-        entry |= request.change_of(state)
-    except ChatError as error:
-        if error.reason == "gone":
-            await chat.check_not_moved(was_in_store=request.expects_store)
-        raise
+    entry |= request.change_of(state)
     if _is_regeneration(state.messages, entry):
         entry["regenerates"] = True
     if chat.log.size + len(dumps(entry).encode()) > chat.backend.chat_max_bytes:

@@ -4,6 +4,7 @@ import { after, before, describe, test } from "node:test";
 import { convertToModelMessages, type UIMessageChunk, validateUIMessages } from "ai";
 import { emptyLog, readLog } from "../../src/client/ai/chat-log.ts";
 import { type ChatStore, deleteChat, postgresStore, readChat } from "../../src/client/ai/index.ts";
+import { limits } from "../../src/client/ai/limits.ts";
 import { connect, type Tailrace } from "../../src/client/index.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
@@ -134,6 +135,35 @@ test("a backend without the store names it", { ...slow, ...needsPostgres }, asyn
   await assert.rejects(deleteChat(app.place), /store/);
   await tailrace.stream(`${app.prefix}live/c`).delete();
   assert.match(await rejection({ store: true }), /^503 .*store/);
+});
+
+test("a finished turn is freed", slow, async () => {
+  using app = chatApp(tailrace);
+  const bodies: WeakRef<object>[] = [];
+  const answer = ({ body }) => {
+    bodies.push(new WeakRef(body));
+    return streamOf(textChunks(["a"]));
+  };
+  for (let id = 0; id < 20; id++) {
+    const body = JSON.stringify({ id: `${id}`, message: said("user", "q") });
+    await (await app.route({ body }, { answer, waitUntil: undefined })).text();
+  }
+  // The collector may find a few on the stack.
+  await until(() => {
+    Bun.gc(true);
+    return bodies.filter((body) => body.deref()).length <= 5;
+  });
+});
+
+test("large outputs of the backend's tools don't count against a page's questions", slow, async () => {
+  using app = chatApp(tailrace);
+  const numbers = (length: number) => Array.from({ length }, (_, at) => at);
+  const answer = () => streamOf([{ type: "data-rows", data: numbers(limits.valuesMax) } as const]);
+  for (const id of ["q", "r"]) {
+    const body = JSON.stringify({ id: "c", message: { ...said("user", id), metadata: numbers(5_000) } });
+    const response = await app.route({ body }, { answer });
+    assert.equal(response.status, 200, await response.text());
+  }
 });
 
 /** The entries of a chat with this many turns. */

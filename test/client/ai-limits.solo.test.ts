@@ -54,13 +54,16 @@ const rejected: Record<string, [limit: number, metadata: () => string]> = {
   digits: [limits.numberMaxLength, () => "1".repeat(60e6)],
   escapes: [limits.textMaxBytes, () => `"${"\\n".repeat(30e6)}"`],
   "letters and an emoji": [limits.textMaxBytes, () => `"${"a".repeat(60e6)}😀"`],
+  "many names": [limits.textMaxBytes, () => `[${times(120_000, (at) => `{"${"a".repeat(440)}${at}":0}`)}]`],
+  "DEL characters": [limits.textMaxBytes, () => `"${"\x7f".repeat(60e6)}"`],
   "long names": [limits.nameMaxBytes, () => `{${times(3_000, (at) => `"${"a".repeat(20e3)}${at}":0`)}}`],
 };
 const accepted: Record<string, () => string | object> = {
   "a photo of 40 MB": () => photo(40e6),
   "a string of 60 MB": () => asking(`"${"a".repeat(60e6)}"`),
   "60 MB of short strings": () => asking(JSON.stringify(times(14_500, (at) => `${at}`.padEnd(4_100, "a")))),
-  "the longest text": () => asking(`"${"aé\\n😀".repeat((limits.textMaxBytes - 9) / 9)}"`),
+  "the longest text": () => asking(`"${"aé\\n😀".repeat((limits.textMaxBytes - 999) / 9)}"`),
+  "12 MB of DEL characters": () => asking(`"${"\x7f".repeat(12e6)}"`),
   "the most fields": () => asking(JSON.stringify(fields(limits.turnValuesMax - 10))),
   "the most numbers": () => asking(JSON.stringify(times(limits.turnValuesMax - 10, (at) => at / 7e-100))),
 };
@@ -124,6 +127,20 @@ for (const language of languages) {
         }
         assert.deepEqual(statuses, [200, 200, 413, 200]);
       }),
+    );
+
+    test(
+      "questions that edits have dropped count too, and a message beside an empty list is rejected",
+      slow,
+      async () => {
+        await using backend = await startBackend(language, node.url);
+        const user = `u${users++}`;
+        const statuses: number[] = [];
+        for (const edit of [1, 2, 3])
+          statuses.push((await backend.post(user, asking(`[${`${edit},`.repeat(200_000)}0]`))).status);
+        statuses.push((await backend.post(user, { messages: [], message: said("user", "q") })).status);
+        assert.deepEqual(statuses, [200, 200, 413, 400]);
+      },
     );
 
     test("a page may send 2,000 turns with tool calls, and a large output", slow, async () => {

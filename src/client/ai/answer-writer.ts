@@ -92,7 +92,8 @@ export class AnswerWriter {
     const ended = either(writable.signal, failed.signal);
     // The SDK takes any other reason than an AbortError for a failure of the model.
     const model = new AbortController();
-    ended.addEventListener("abort", () => model.abort());
+    const abortModel = () => model.abort();
+    ended.addEventListener("abort", abortModel);
     let bytes = 0;
     const write = async (chunk: UIMessageChunk) => {
       const json = JSON.stringify(chunk);
@@ -118,6 +119,9 @@ export class AnswerWriter {
       await writer.abort(error).catch(() => {});
       const cause = toRequestError(ended.reason);
       if (cause.reason !== "STREAM_CLOSED" && !isDeletion(cause)) throw ended.reason;
+    } finally {
+      // A runtime keeps a combined signal for as long as it has a listener, and the whole chat with it.
+      ended.removeEventListener("abort", abortModel);
     }
   }
 }

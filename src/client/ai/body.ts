@@ -128,7 +128,7 @@ class Scan {
       if (isEscaped) isEscaped = false;
       else if (byte === quote) break;
       else if (byte === backslash) isEscaped = isText = true;
-      else if (byte > 0x7f) isText = true;
+      else if (byte >= 0x7f) isText = true;
     }
     this.#isEscaped = isEscaped;
     this.#isText = isText;
@@ -162,6 +162,7 @@ class Scan {
         this.#values++;
         break;
       case ":":
+        if (!this.#isText) this.textBytes += this.#stringBytes;
         if (this.#stringBytes <= limits.nameMaxBytes) break;
         throw new InvalidRequest(`A field's name is longer than the limit of ${limits.nameMaxBytes} bytes`);
       default:

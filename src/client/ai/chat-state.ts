@@ -9,6 +9,7 @@ import { isContent } from "./chunks.ts";
 import type { Answer, Change, Entry, Header } from "./entries.ts";
 import { pacer } from "./pace.ts";
 import { withCallsClosed } from "./tool-calls.ts";
+import { valuesIn } from "./values.ts";
 
 export interface ChatState extends Keeping {
   readonly title: string;
@@ -18,6 +19,8 @@ export interface ChatState extends Keeping {
   /** If the last turn regenerates, and has no answer yet: the messages that its question has replaced. */
   readonly replaced?: readonly UIMessage[] | undefined;
   readonly turns: readonly Turn[];
+  /** The number of JSON values that turns have stored, including those that edits have dropped. */
+  readonly turnValues: number;
 }
 
 interface Keeping {
@@ -44,7 +47,7 @@ export interface Rewrite extends Header, Keeping, Pick<Change, "continues"> {
 }
 
 const usual: Keeping = { history: "stored", movesAnswers: true };
-export const emptyChat: ChatState = { ...usual, title: "", messages: [], asked: [], turns: [] };
+export const emptyChat: ChatState = { ...usual, title: "", messages: [], asked: [], turns: [], turnValues: 0 };
 
 /** The last turn, if its answer is only in its own stream. */
 export function unmovedTurn({ turns }: ChatState): Turn | undefined {
@@ -55,7 +58,7 @@ export function unmovedTurn({ turns }: ChatState): Turn | undefined {
 /** Takes time in proportion to the state and the entries, and pauses for the thread's other work. */
 export async function fold(state: ChatState, entries: readonly (Entry | Rewrite)[]): Promise<ChatState> {
   if (entries.length === 0) return state;
-  let { title, asked, replaced, history, movesAnswers } = state;
+  let { title, asked, replaced, history, movesAnswers, turnValues } = state;
   const turns = [...state.turns];
   const messages = new Messages(state.messages);
   const lastTurnAt = entries.findLastIndex(({ type }) => type === "turn" || type === "seed" || type === "rewrite");
@@ -71,6 +74,7 @@ export async function fold(state: ChatState, entries: readonly (Entry | Rewrite)
     } else if (entry.type === "turn") {
       const { hash, tab, message, continues, results = [] } = entry;
       const dropped = continues === undefined || entry.history ? await messages.change(entry) : undefined;
+      turnValues += valuesOf(entry);
       replaced = entry.regenerates ? dropped : undefined;
       if (continues !== undefined) await messages.add(continues, { chunks: results, closeReason: "done" });
       turns.push({ answerId, hash, tab, message, continues });
@@ -90,7 +94,11 @@ export async function fold(state: ChatState, entries: readonly (Entry | Rewrite)
     if (at === lastTurnAt) asked = [...(await messages.get())];
     await messages.pace();
   }
-  return { title, messages: await messages.get(), asked, replaced, turns, history, movesAnswers };
+  return { title, messages: await messages.get(), asked, replaced, turns, turnValues, history, movesAnswers };
+}
+
+export function valuesOf({ history = [], message, results }: Change): number {
+  return history.reduce((sum, each) => sum + valuesIn(each), valuesIn(message) + valuesIn(results));
 }
 
 /** The chat as it will be when the last turn's answer has moved. */

@@ -6,13 +6,13 @@
 export const limits = {
   /** Of arrays and objects. The array `messages` doesn't count, so a page can send a stored message again in a list. */
   depthMax: 100,
-  /** In a body, and in a chat that a page adds a large message to. An empty array or object counts twice. */
+  /** In a body, and in all turns of a chat that a page adds a large one to. An empty array or object counts twice. */
   valuesMax: 500_000,
   /** That one turn stores. */
   turnValuesMax: 250_000,
   /** A turn with at most this many values passes in any chat. */
   smallTurnValuesMax: 1_000,
-  /** Of all strings with an escape or a character outside ASCII. They take several times their size in memory. */
+  /** Of all names, and all strings with an escape or a character above `~`. They take several times their size in memory. */
   textMaxBytes: 16_777_216,
   /** V8 hashes a very long string only by its length, so many such names or ids would take quadratic time. */
   nameMaxBytes: 8_192,

@@ -5,7 +5,7 @@
  */
 import { generateId, type UIMessage } from "ai";
 import { ChatError, InvalidRequest } from "./chat-error.ts";
-import type { ChatState, Turn } from "./chat-state.ts";
+import { type ChatState, type Turn, valuesOf } from "./chat-state.ts";
 import type { Change } from "./entries.ts";
 import { jsonHashOf } from "./json-texts.ts";
 import { limits } from "./limits.ts";
@@ -129,17 +129,14 @@ function decide(state: ChatState, request: TurnRequest, context: TurnContext, me
 }
 
 /** Each request parses the whole chat, so many turns must not add up to what one body may not have. */
-function checkValues({ messages, turns }: ChatState, change: Change, { isTrusted }: TurnContext): void {
-  const history = isTrusted ? change.history?.filter((each) => typeof each !== "string") : undefined;
+function checkValues({ turnValues }: ChatState, change: Change, { isTrusted }: TurnContext): void {
   const own = valuesIn(change.message) + valuesIn(change.results);
   if (own > limits.turnValuesMax) {
     throw new InvalidRequest(`The message has more values than the limit of ${limits.turnValuesMax}. Send less`);
   }
-  const added = own + valuesIn(history);
-  if (added <= limits.smallTurnValuesMax) return;
-  // The state also holds the questions that edits have dropped.
-  const held = new Set([...messages, ...turns.flatMap(({ message }) => message ?? [])]);
-  if (valuesIn([...held]) + added <= limits.valuesMax) return;
+  // Otherwise the history is the application's seed.
+  const added = isTrusted ? valuesOf(change) : own;
+  if (added <= limits.smallTurnValuesMax || turnValues + added <= limits.valuesMax) return;
   const message = `This message is too large: a chat holds ${limits.valuesMax} values. Send less, or start a new chat.`;
   throw new ChatError("tooLarge", { message });
 }

@@ -83,6 +83,8 @@ export function problemOf(body: unknown): string | undefined {
     return isId(stopAnswer) ? undefined : `stopAnswer must be an answer's id, of ${idLimit}`;
   if (readChat !== undefined || listChats !== undefined) return undefined;
   if (!isIntent(chatIntent)) return `chatIntent is malformed. Its ids have ${idLimit}, and its tab ${tabMaxLength}`;
+  if (messages?.length === 0 && isObject(message))
+    return "The body's messages lack its message. Send only one of the two";
   const sent = messages ?? [message];
   if (Array.isArray(sent) && sent.length > limits.messagesMax) {
     return `The body has more messages than the limit of ${limits.messagesMax}. Send only the last one, as message`;

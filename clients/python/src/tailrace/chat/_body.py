@@ -97,7 +97,7 @@ class _Scan:
         # `narrowed` would make a valid escape of this.
         if re.search(rb"\\[\x80-\xff]", data):
             raise BadRequestError(_MALFORMED)
-        self._add_syntax(self._without_strings(data.replace(b"\\", b"\x80")))
+        self._add_syntax(self._without_strings(data.replace(b"\\", b"\x80").replace(b"\x7f", b"\x80")))
         if self.max_depth > DEPTH_MAX + 1:
             raise BadRequestError(_TOO_DEEP)
         if self._values > VALUES_MAX:
@@ -121,6 +121,7 @@ class _Scan:
             elif self._string_bytes > NAME_MAX_BYTES and b":" in stretch:
                 raise BadRequestError(f"A field's name is longer than the limit of {NAME_MAX_BYTES} bytes")
             else:
+                self.text_bytes += 0 if self._is_text else self._string_bytes * stretch.count(b":")
                 syntax.append(stretch)
         return b"".join(syntax)
 

@@ -8,7 +8,7 @@ TURN_VALUES_MAX = 250_000
 SMALL_TURN_VALUES_MAX = 1_000
 """A turn with at most this many values passes in any chat."""
 TEXT_MAX_BYTES = 16_777_216
-"""Of all strings with an escape or a character outside ASCII. They take several times their size in memory."""
+"""Of all names, and all strings with an escape or a character above `~`. They take several times their size."""
 NAME_MAX_BYTES = 8_192
 ID_MAX_LENGTH = 1_024
 NUMBER_MAX_LENGTH = 32

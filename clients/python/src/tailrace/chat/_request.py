@@ -23,6 +23,8 @@ class TurnRequest:
     def __init__(self, body: Json, key: str | None = None, *, trusts_parts: bool = False) -> None:
         self._trusts_parts = trusts_parts
         has_list = body.get("messages") is not None
+        if body.get("messages") == [] and isinstance(body.get("message"), dict | list):
+            raise BadRequestError("The body's messages lack its message. Send only one of the two")
         given = body["messages"] if has_list else [body.get("message")]
         if isinstance(given, list) and len(given) > MESSAGES_MAX:
             hint = "Send only the last one, as message"
@@ -169,6 +171,6 @@ def _check_values(state: State, change: Json) -> None:
     added = values_in(change.get("message")) + values_in(change.get("results"))
     if added > TURN_VALUES_MAX:
         raise BadRequestError(f"The message has more values than the limit of {TURN_VALUES_MAX}. Send less")
-    if added > SMALL_TURN_VALUES_MAX and added + values_in(list(state.messages)) > VALUES_MAX:
+    if added > SMALL_TURN_VALUES_MAX and added + state.turn_values > VALUES_MAX:
         hint = "Send less, or start a new chat."
         raise ChatError("tooLarge", f"This message is too large: a chat holds {VALUES_MAX} values. {hint}")

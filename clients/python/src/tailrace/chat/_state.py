@@ -8,7 +8,7 @@ from ._calls import with_calls_closed
 from ._chunks import is_content
 from ._message import MessageBuilder
 from ._old_format import OldChat, merged
-from ._values import shortened
+from ._values import shortened, values_in
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,6 +30,8 @@ class State:
     """Set while all records have the format of version 0.3."""
     before_regeneration: tuple[int, list[Json]] | None = None
     """If the last turn regenerates, and has no answer yet: the number of messages that it has kept, and the others."""
+    turn_values: int = 0
+    """The number of JSON values that turns have stored, including those that edits have dropped."""
 
     @property
     def has_history(self) -> bool:
@@ -58,13 +60,13 @@ class Fold:
     def __init__(self, state: State) -> None:
         self._title, self._turns = state.title, list(state.turns)
         self._messages = _Messages(state.messages)
-        self._before_regeneration = state.before_regeneration
+        self._before_regeneration, self._turn_values = state.before_regeneration, state.turn_values
         self._old = state.old and state.old.copy()
 
     def state(self) -> State:
         old = self._old and self._old.copy()
         messages = tuple(old.messages() if old else self._messages.get())
-        return State(self._title, messages, tuple(self._turns), old, self._before_regeneration)
+        return State(self._title, messages, tuple(self._turns), old, self._before_regeneration, self._turn_values)
 
     def add(self, entry: Json) -> None:
         answer_id, self._title, turns = entry["answerId"], entry["title"], self._turns
@@ -75,6 +77,8 @@ class Fold:
                 self._add_old(entry)
             case "turn":
                 continues = entry.get("continues")
+                stored = [entry.get("message"), entry.get("results"), *entry.get("history", ())]
+                self._turn_values += sum(map(values_in, stored))
                 change = self._messages.change(entry) if continues is None or "history" in entry else None
                 self._before_regeneration = change if entry.get("regenerates") else None
                 if continues is not None:

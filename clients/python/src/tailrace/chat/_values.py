@@ -23,6 +23,9 @@ _encode_ascii = json.JSONEncoder(allow_nan=False, separators=(",", ":")).encode
 def dumps(value: Any) -> str:
     """Escapes only what UTF-8 can't hold: unpaired surrogates. A very long result is ASCII."""
     text = _encode_ascii(value)
+    if "\\u007f" in text:
+        # DEL needs no escape, and one would make it six times as long.
+        text = text.replace("\\\\", "\0").replace("\\u007f", "\x7f").replace("\0", "\\\\")
     if len(text) > _WIDE_MAX_LENGTH or "\\u" not in text:
         return text
     return _encode(value).encode("utf-8", "backslashreplace").decode()

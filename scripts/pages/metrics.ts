@@ -4,7 +4,7 @@
  */
 import { pino } from "pino";
 import { Registry } from "prom-client";
-import { registerClusterMetrics } from "../../src/cluster/metrics.ts";
+import { registerClusterMetrics } from "../../src/cluster/monitoring/metrics.ts";
 import { systemClock } from "../../src/host/clock.ts";
 import { TlsFailures } from "../../src/server/service/auth/tls-failures.ts";
 import { ApiMetrics } from "../../src/server/service/metrics/api-metrics.ts";

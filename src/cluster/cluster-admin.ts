@@ -21,13 +21,13 @@ import type { LeaderRoute } from "../routing/leader-route.ts";
 import { NoResponseError, type PeerCallOptions } from "../routing/peers.ts";
 import { hasReason } from "../routing/rejections.ts";
 import type { Requester } from "../stream/types.ts";
-import { AdminContext, type AdminDependencies, notReady } from "./admin-context.ts";
-import { ClusterGatePeers, checkCanBranch, otherReaders } from "./feature-gate.ts";
-import { leaderOf } from "./group-status.ts";
-import { transfer } from "./leader-changes.ts";
-import { resumeRepaired } from "./resumption.ts";
-import { recoverStreams } from "./stream-recovery.ts";
-import { addVoter, removeVoter } from "./voter-changes.ts";
+import { ClusterGatePeers, checkCanBranch, otherReaders } from "./changes/feature-gate.ts";
+import { transfer } from "./changes/leader-changes.ts";
+import { addVoter, removeVoter } from "./changes/voter-changes.ts";
+import { AdminContext, type AdminDependencies, notReady } from "./common/admin-context.ts";
+import { leaderOf } from "./common/group-status.ts";
+import { resumeRepaired } from "./recovery/resumption.ts";
+import { recoverStreams } from "./recovery/stream-recovery.ts";
 
 export interface ClusterAdminOptions extends AdminDependencies {
   /** The route to the leader of `_meta`. */

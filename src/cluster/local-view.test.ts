@@ -4,7 +4,7 @@ import { systemClock } from "../host/clock.ts";
 import { type Group, openGroup } from "../raft/group.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import { Tally } from "./local-view.ts";
-import { type HeldStream, underReplicated } from "./under-replicated.ts";
+import { type HeldStream, underReplicated } from "./status/under-replicated.ts";
 
 /** The replica on node a. It leads only if it is the only voter. */
 function groupOn(nodes: readonly string[]): Group {

@@ -30,12 +30,20 @@ import { barredNodes, type StoredPolicy, type StoredStream } from "../wire/catal
 import { downgradeOf } from "../wire/downgrade.ts";
 import { archiveFeature } from "../wire/features.ts";
 import { ClusterAdmin, type ClusterAdminOptions } from "./cluster-admin.ts";
-import { isBetweenLeaders, isLed, isResting, lacksLeader, leaderOf, likelyLeaderOf, nodesOf } from "./group-status.ts";
-import { type LedGroup, lagsOf, unstartedLag } from "./lag.ts";
-import { mismatchNotices } from "./mismatches.ts";
-import type { PeerHealthCache } from "./peer-health.ts";
-import type { ReplicationWatch } from "./replication-watch.ts";
-import { type HeldStream, underReplicated } from "./under-replicated.ts";
+import {
+  isBetweenLeaders,
+  isLed,
+  isResting,
+  lacksLeader,
+  leaderOf,
+  likelyLeaderOf,
+  nodesOf,
+} from "./common/group-status.ts";
+import type { ReplicationWatch } from "./monitoring/replication-watch.ts";
+import { type LedGroup, lagsOf, unstartedLag } from "./status/lag.ts";
+import { mismatchNotices } from "./status/mismatches.ts";
+import type { PeerHealthCache } from "./status/peer-health.ts";
+import { type HeldStream, underReplicated } from "./status/under-replicated.ts";
 
 export interface LocalViewOptions extends ClusterAdminOptions {
   readonly streams: ClusterAdminOptions["streams"] & Pick<LocalStreams, "onChange">;

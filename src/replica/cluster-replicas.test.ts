@@ -5,7 +5,7 @@ import { openFolder, temporaryFolder } from "../../test/support/data-folder.ts";
 import { idleMachine } from "../../test/support/replica-node.ts";
 import { until } from "../../test/support/until.ts";
 import { present } from "../base/assert.ts";
-import { localCopies } from "../cluster/local-copies.ts";
+import { localCopies } from "../cluster/recovery/local-copies.ts";
 import { systemClock } from "../host/clock.ts";
 import { systemHash } from "../host/hash.ts";
 import { noteMaxBytes } from "../log/format/format.ts";

@@ -7,7 +7,7 @@ import { streamEntry } from "../../../test/support/stream-entry.ts";
 import type { StreamCopy } from "../../peer/copies.ts";
 import { diskOf, nodeOf } from "../../raft/types.ts";
 import { GetServersResponseSchema, ServerRole, ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
-import { findLosses } from "../lost-copies.ts";
+import { findLosses } from "../recovery/lost-copies.ts";
 import { findingsOf } from "./findings.ts";
 import { assemble } from "./overview.ts";
 

@@ -20,9 +20,9 @@ import type { ClusterStreams } from "../../routing/cluster-streams.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import type { TransientFeature, UseFeature } from "../../wire/features.ts";
-import { localCopies } from "../local-copies.ts";
-import type { ClusterMetrics } from "../metrics.ts";
-import type { ReadinessCheck } from "../readiness.ts";
+import type { ClusterMetrics } from "../monitoring/metrics.ts";
+import { localCopies } from "../recovery/local-copies.ts";
+import type { ReadinessCheck } from "../status/readiness.ts";
 
 /** The data folder is open. */
 interface Identified {

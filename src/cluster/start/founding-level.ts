@@ -6,7 +6,7 @@
 import { sleep, waitAtMost } from "../../base/sleep.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
-import { leaderOf } from "../group-status.ts";
+import { leaderOf } from "../common/group-status.ts";
 import type { Replicating } from "./replicate.ts";
 
 /** After this long the node starts, and goes on trying in the background. */

@@ -8,8 +8,8 @@ import { MemberNetwork } from "../../peer/member-network.ts";
 import { type NodeId, replicaId } from "../../raft/types.ts";
 import type { RaftDriver } from "../../replica/raft-driver.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
-import { CatalogueGuard } from "../catalogue-guard.ts";
-import { StreamGuard } from "../stream-guard.ts";
+import { CatalogueGuard } from "../guards/catalogue-guard.ts";
+import { StreamGuard } from "../guards/stream-guard.ts";
 import type { Joined } from "./join.ts";
 
 const catalogueCheckMs = 20;

@@ -25,15 +25,15 @@ import { storedVoters } from "../../replica/load-group.ts";
 import { isCorruption } from "../../replica/replica-errors.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import { type Level, levelsUpTo, supportedLevels } from "../../wire/features.ts";
-import { type SoleRange, soleRangeOf } from "../catalogue-guard.ts";
+import { type SoleRange, soleRangeOf } from "../guards/catalogue-guard.ts";
 import {
   adviseOnSlowRebuild,
   checkSameCluster,
   type MetaRebuildOptions,
   needsMetaRebuild,
   rebuildMeta,
-} from "../meta-rebuild.ts";
-import { OtherNodes } from "../other-nodes.ts";
+} from "../recovery/meta-rebuild.ts";
+import { OtherNodes } from "../status/other-nodes.ts";
 import type { Listening } from "./listen.ts";
 import type { ClusterNodeOptions } from "./options.ts";
 import { refillCatalogue } from "./refill-catalogue.ts";

@@ -25,8 +25,8 @@ import { groupOf } from "../../replica/cluster-replicas.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import type { StoredStream } from "../../wire/catalogue.ts";
 import { encodeCheckpoint } from "../../wire/checkpoint.ts";
-import { mergeCatalogues, type ObservedCatalogue } from "../merge-catalogues.ts";
-import type { OtherNodes } from "../other-nodes.ts";
+import { mergeCatalogues, type ObservedCatalogue } from "../recovery/merge-catalogues.ts";
+import type { OtherNodes } from "../status/other-nodes.ts";
 import type { ClusterNodeOptions } from "./options.ts";
 
 interface Member {

@@ -21,11 +21,11 @@ import { sharedLimits } from "../../replica/replica.ts";
 import { NotLeaderError } from "../../replica/replica-errors.ts";
 import { PeerProbes } from "../../routing/peer-probes.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
-import { logRaftEvents } from "../event-log.ts";
-import { LagLog } from "../lag-log.ts";
-import { RebuildGuard } from "../rebuild-guard.ts";
-import { ReplicationWatch } from "../replication-watch.ts";
-import type { StreamGuard } from "../stream-guard.ts";
+import { RebuildGuard } from "../guards/rebuild-guard.ts";
+import type { StreamGuard } from "../guards/stream-guard.ts";
+import { logRaftEvents } from "../monitoring/event-log.ts";
+import { LagLog } from "../monitoring/lag-log.ts";
+import { ReplicationWatch } from "../monitoring/replication-watch.ts";
 import { catalogueGuardOf, streamGuardOf } from "./guards.ts";
 import type { Joined } from "./join.ts";
 

@@ -8,7 +8,7 @@ import { errorMessageOf } from "../../base/thrown.ts";
 import { keepRepaired, repairedIn } from "../../log/repaired-marker.ts";
 import type { Proposals } from "../../peer/leader-rpcs.ts";
 import { itself } from "../../routing/peers.ts";
-import { startedMaxMs } from "../admin-context.ts";
+import { startedMaxMs } from "../common/admin-context.ts";
 import type { Routing } from "./route.ts";
 
 /** Each round lists the copies of all nodes, so the pause grows with the number of streams. */

@@ -16,10 +16,10 @@ import { Contacts } from "../../routing/contacts.ts";
 import { NearNodes } from "../../routing/near-nodes.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
-import { foreignSeedsWords } from "../foreign-seeds.ts";
-import { adviseOnSlowRebuild } from "../meta-rebuild.ts";
-import { Newcomer } from "../newcomer.ts";
-import { ReadinessCheck } from "../readiness.ts";
+import { adviseOnSlowRebuild } from "../recovery/meta-rebuild.ts";
+import { foreignSeedsWords } from "../status/foreign-seeds.ts";
+import { Newcomer } from "../status/newcomer.ts";
+import { ReadinessCheck } from "../status/readiness.ts";
 import { recordFoundingLevel } from "./founding-level.ts";
 import type { Replicating } from "./replicate.ts";
 

@@ -168,7 +168,7 @@ export const dormancy: Mutants = {
       broken: "a node is ready before it has compared its logs",
       rule: "ready-after-sweep",
       instead: "",
-      fails: "src/cluster/readiness.test.ts > a node with dormant streams",
+      fails: "src/cluster/status/readiness.test.ts > a node with dormant streams",
     },
 
     // Idle groups that are awake.

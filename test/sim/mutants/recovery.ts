@@ -1,6 +1,6 @@
 import type { Mutants } from "./runner.ts";
 
-const file = "src/cluster/stream-recovery.test.ts";
+const file = "src/cluster/recovery/stream-recovery.test.ts";
 
 /** The rules of a recovery's survey, plan, exclusion, branches and guards. */
 export const recovery: Mutants = {
@@ -29,7 +29,7 @@ export const recovery: Mutants = {
       broken: "a recovery gives up an earlier disk that the operator hasn't named",
       rule: "earlier-disk-is-named",
       instead: "const replaced = [];",
-      fails: "src/cluster/lost-copies.test.ts > a voter that runs on another disk",
+      fails: "src/cluster/recovery/lost-copies.test.ts > a voter that runs on another disk",
     },
     {
       broken: "a plan that is too small still excludes the disks",
@@ -156,13 +156,13 @@ export const recovery: Mutants = {
       broken: "a replica takes part in Raft before its node's catalogue is current",
       rule: "replica-awaits-catalogue",
       instead: "if (replica.isSoleVoter) replica.gate = this.#confirm(replica);",
-      fails: "src/cluster/stream-guard.test.ts > every replica waits for the catalogue",
+      fails: "src/cluster/guards/stream-guard.test.ts > every replica waits for the catalogue",
     },
     {
       broken: "a sole voter on a snapshot leads although its stream has moved on",
       rule: "outdated-sole-voter-follows",
       instead: "",
-      fails: "src/cluster/stream-guard.test.ts > one later copy is enough",
+      fails: "src/cluster/guards/stream-guard.test.ts > one later copy is enough",
     },
     {
       broken: "a copy that a recovery has given up is deleted",

@@ -1,0 +1,35 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { StreamCopy } from "../../peer/copies.ts";
+import { RebuildGuard } from "./rebuild-guard.ts";
+
+function copy(replica: string, other: Partial<StreamCopy> = {}): StreamCopy {
+  return { group: 1, replica, voters: ["a", "b", "c"], term: 3, endIndex: 10, endOffset: 9, isLed: false, ...other };
+}
+
+const behind = { term: 2, endIndex: 5 };
+const cases: [string, StreamCopy[], boolean][] = [
+  ["a majority", [copy("a"), copy("b", behind)], true],
+  ["a recovered copy that is shorter", [copy("a", { voters: ["a"], term: 1_000_003, endIndex: 5 })], true],
+  ["no copy", [], false],
+  ["one voter and an observer", [copy("a"), copy("o")], false],
+  ["a majority with a corrupt copy", [copy("a"), copy("b", { isCorrupt: true })], false],
+  ["a majority that lacks committed batches", [copy("a", behind), copy("b", behind)], false],
+  ["a majority of former voters", [copy("a", behind), copy("b", { voters: ["c", "d", "e"] })], false],
+  ["the copies of another stream", [copy("a", { group: 2 }), copy("b", { group: 2 })], false],
+];
+
+for (const [name, copies, isAllowed] of cases) {
+  test(`a corrupt log is ${isAllowed ? "rebuilt" : "kept"} beside ${name}`, async () => {
+    const guard = new RebuildGuard({
+      folder: { log: () => ({ knownCommit: 10, vote: { term: 3 } }) },
+      clock: { monotonicMs: () => 0 },
+      askCopies: async () => copies,
+      waits() {},
+    });
+    const atFirst = guard.allows(1);
+    await new Promise((resolve) => setImmediate(resolve));
+    // An answer counts once, because the next corruption may come much later.
+    assert.deepEqual([atFirst, guard.allows(1), guard.allows(1)], [false, isAllowed, false]);
+  });
+}

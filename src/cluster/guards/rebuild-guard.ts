@@ -1,0 +1,79 @@
+/**
+ * Decides when a corrupt log may be rebuilt. A rebuild takes the log's intact records out of the cluster too, and they
+ * may be the last copies. So a majority of the stream's voters must first report their logs: one of them then has every
+ * committed record.
+ * @module
+ */
+import type { Clock } from "../../host/clock.ts";
+import type { GroupLog } from "../../log/state/types.ts";
+import type { GroupRange, StreamCopy } from "../../peer/copies.ts";
+import { mostComplete } from "../recovery/lost-copies.ts";
+
+type KeptLog = Pick<GroupLog, "knownCommit" | "vote">;
+
+export interface RebuildGuardOptions {
+  readonly folder: { log(group: number): KeptLog | undefined };
+  readonly clock: Pick<Clock, "monotonicMs">;
+  /** The copies of the other nodes that respond. Never rejects. */
+  readonly askCopies: (groups: GroupRange) => Promise<readonly StreamCopy[]>;
+  /** Called once for a log that has to wait. */
+  readonly waits: (group: number) => void;
+}
+
+const pauseMinMs = 500;
+/** A round is costly among many streams, so the pause after it grows by this much for each reported copy. */
+const pausePerCopyMs = 0.25;
+/** A node that has just started doesn't know the others yet. */
+const quietRounds = 5;
+
+export class RebuildGuard {
+  readonly #options: RebuildGuardOptions;
+  /** The groups for the next round. */
+  readonly #asked = new Set<number>();
+  /** For the groups of the last round: how many rounds in a row have found no majority. */
+  #failedRounds = new Map<number, number>();
+  #nextRoundAtMs = Number.NEGATIVE_INFINITY;
+
+  constructor(options: RebuildGuardOptions) {
+    this.#options = options;
+  }
+
+  /** Whether the group's log may be rebuilt now. Asks the other nodes in the background, so call it until it is true. */
+  allows(group: number): boolean {
+    if (this.#failedRounds.get(group) === 0) {
+      this.#failedRounds.delete(group);
+      this.#asked.delete(group);
+      return true;
+    }
+    this.#asked.add(group);
+    if (this.#options.clock.monotonicMs() >= this.#nextRoundAtMs) void this.#round();
+    return false;
+  }
+
+  async #round(): Promise<void> {
+    const { clock, folder, askCopies, waits } = this.#options;
+    const groups = [...this.#asked].sort((a, b) => a - b);
+    this.#asked.clear();
+    this.#nextRoundAtMs = Number.POSITIVE_INFINITY;
+    const copies = await askCopies({ start: groups[0] ?? 0, end: (groups.at(-1) ?? 0) + 1 });
+    const copiesOf = new Map(groups.map((group): [number, StreamCopy[]] => [group, []]));
+    for (const copy of copies) copiesOf.get(copy.group)?.push(copy);
+    const earlier = this.#failedRounds;
+    this.#failedRounds = new Map();
+    for (const [group, found] of copiesOf) {
+      const rounds = isHeldBy(found, folder.log(group)) ? 0 : (earlier.get(group) ?? 0) + 1;
+      this.#failedRounds.set(group, rounds);
+      if (rounds === quietRounds) waits(group);
+    }
+    this.#nextRoundAtMs = clock.monotonicMs() + pauseMinMs + pausePerCopyMs * copies.length;
+  }
+}
+
+function isHeldBy(copies: readonly StreamCopy[], log: KeptLog | undefined): boolean {
+  const newest = mostComplete(copies);
+  if (newest === undefined || log === undefined) return false;
+  // A copy that is behind may name voters that the stream has left. A recovered one is shorter, but has a later term.
+  if (newest.endIndex < log.knownCommit && newest.term <= log.vote.term) return false;
+  const intact = copies.filter(({ replica, isCorrupt }) => !isCorrupt && newest.voters.includes(replica));
+  return 2 * intact.length > newest.voters.length;
+}

@@ -3,7 +3,7 @@
  * @module
  */
 import { type GossipSettings, gossipSettings } from "../src/gossip/settings.ts";
-import { falsePositives, figuresOfSize } from "../src/sim/gossip-figures.ts";
+import { falsePositives, figuresOfSize } from "../src/sim/gossip/figures.ts";
 
 const sizes = [
   { preset: "lan", members: 3, deaths: 100 },

@@ -16,7 +16,7 @@
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { describe, test } from "node:test";
-import { SimRandom } from "../sim/random.ts";
+import { SimRandom } from "../sim/common/random.ts";
 import { type GossipSettings, gossipSettings } from "./settings.ts";
 import { createGossip, type Gossip } from "./state.ts";
 import { step, wakeAtMs } from "./step.ts";

@@ -3,9 +3,9 @@ import { describe, test } from "node:test";
 import type { Disk } from "../host/disk.ts";
 import { systemHash } from "../host/hash.ts";
 import { DataFolderError } from "../model/disk-errors.ts";
-import { SimDisk } from "../sim/disk.ts";
-import { SimRandom } from "../sim/random.ts";
-import { passTime, Timeline } from "../sim/timeline.ts";
+import { SimRandom } from "../sim/common/random.ts";
+import { passTime, Timeline } from "../sim/common/timeline.ts";
+import { SimDisk } from "../sim/storage/disk.ts";
 import type { BootstrapState } from "./bootstrap.ts";
 import { BootstrapFile } from "./bootstrap-file.ts";
 

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { nodeOf, type ReplicaId } from "../raft/types.ts";
-import { SimRandom } from "../sim/random.ts";
+import { SimRandom } from "../sim/common/random.ts";
 import {
   Bootstrap,
   type BootstrapEffect,

@@ -3,10 +3,10 @@ import { describe, test } from "node:test";
 import type { Disk } from "../host/disk.ts";
 import { systemHash } from "../host/hash.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
-import { SimDisk } from "../sim/disk.ts";
-import { instantDisk } from "../sim/instant-disk.ts";
-import { SimRandom } from "../sim/random.ts";
-import { Timeline } from "../sim/timeline.ts";
+import { SimRandom } from "../sim/common/random.ts";
+import { Timeline } from "../sim/common/timeline.ts";
+import { SimDisk } from "../sim/storage/disk.ts";
+import { instantDisk } from "../sim/storage/instant-disk.ts";
 import { BootstrapFile } from "./bootstrap-file.ts";
 import { DiskClaims } from "./disk-claims.ts";
 

@@ -3,7 +3,7 @@ import { describe, test } from "node:test";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { BatchKind } from "../model/batch.ts";
 import type { Batch, FollowerMessage, LeaderMessage } from "../raft/types.ts";
-import { SimRandom } from "../sim/random.ts";
+import { SimRandom } from "../sim/common/random.ts";
 import { SessionRequestSchema, SessionResponseSchema } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { toPosition } from "../wire/position.ts";
 import { followerMessage, leaderMessage, readFollowerMessage, readLeaderMessage } from "./messages.ts";

@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { chooseSeed } from "../../test/support/seeded.ts";
 import { type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
-import { SimRandom } from "../sim/random.ts";
+import { SimRandom } from "../sim/common/random.ts";
 import { type FollowerView, type GroupView, nextStep, type Step, stableMs } from "./next-step.ts";
 
 /** `a` is the replica of node a on its first disk, `a2` the one on its second. */

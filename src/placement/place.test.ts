@@ -1,7 +1,7 @@
 /** The placement of new groups: individual cases, and the even spread of many groups. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { SimRandom } from "../sim/random.ts";
+import { SimRandom } from "../sim/common/random.ts";
 import type { Load } from "./candidates.ts";
 import { type PlaceRequest, place } from "./place.ts";
 

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { chooseSeed } from "../../test/support/seeded.ts";
-import { SimRandom } from "../sim/random.ts";
+import { SimRandom } from "../sim/common/random.ts";
 import { type Candidates, replicaCount } from "./candidates.ts";
 import { evenLeaders, type PlacedGroup, rebalance } from "./rebalance.ts";
 

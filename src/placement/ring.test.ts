@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SimRandom } from "../sim/random.ts";
+import { SimRandom } from "../sim/common/random.ts";
 import type { Candidates } from "./candidates.ts";
 import { loadsOf } from "./place.ts";
 import { Placer } from "./placer.ts";

@@ -8,7 +8,7 @@ import { defaultLimits } from "../model/limits.ts";
 import { ClosedError, OutcomeUnknownError } from "../replica/replica-errors.ts";
 import type { Replicas } from "../replica/replicas.ts";
 import { emptyState } from "../replica/types.ts";
-import { withoutCatalogue } from "../sim/without-catalogue.ts";
+import { withoutCatalogue } from "../sim/cluster/without-catalogue.ts";
 import { LocalStream } from "../stream/local-stream.ts";
 import { ProducerShares } from "../stream/producer-shares.ts";
 import { RecentBatches } from "../stream/producers.ts";

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ManualClock } from "../../test/support/manual-clock.ts";
 import { TailraceError } from "../model/errors.ts";
-import { SimRandom } from "../sim/random.ts";
+import { SimRandom } from "../sim/common/random.ts";
 import { Admission, slotsMin, waitingMax } from "./admission.ts";
 
 /** Answers that the thread can carry at a time. */

@@ -17,7 +17,7 @@ import type { ArchiveLedger } from "../../src/sim/catalogue/archive-ledger.ts";
 import { founder } from "../../src/sim/catalogue/founding.ts";
 import type { ArchiveSettings, CatalogueNode } from "../../src/sim/catalogue/node.ts";
 import { runWorld, wait } from "../../src/sim/catalogue/world.ts";
-import { SimClock } from "../../src/sim/timeline.ts";
+import { SimClock } from "../../src/sim/common/timeline.ts";
 import type { LocalStream } from "../../src/stream/local-stream.ts";
 import { metaGroup } from "../../src/stream/meta-log.ts";
 import { decodePage } from "../../src/wire/archive-list.ts";

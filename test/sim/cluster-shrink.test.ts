@@ -1,12 +1,12 @@
 /** A failing cluster run is found, shrunk and replayed. Disks that lie about syncs cause the failure. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { commandOf, shortened } from "../../src/sim/campaign.ts";
 import { type ClusterReport, runCluster } from "../../src/sim/cluster/run.ts";
 import { readScript, scriptText } from "../../src/sim/cluster/run-script.ts";
 import { clusterSimulation } from "../../src/sim/cluster/simulation.ts";
-import type { SimDisk } from "../../src/sim/disk.ts";
-import { kindOf } from "../../src/sim/shrink.ts";
+import { commandOf, shortened } from "../../src/sim/runner/campaign.ts";
+import { kindOf } from "../../src/sim/runner/shrink.ts";
+import type { SimDisk } from "../../src/sim/storage/disk.ts";
 
 /** Some syncs of the journal report success without any effect. */
 function breakDisk(disk: SimDisk): void {

@@ -1,9 +1,9 @@
 /** Runs of the log on the simulated disk: determinism, and processes that die at each of their disk calls in turn. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { runLog } from "../../src/sim/log-run.ts";
-import { numbersTo } from "../../src/sim/number-ranges.ts";
-import type { ProcessScript } from "../../src/sim/run-script.ts";
+import { numbersTo } from "../../src/sim/common/number-ranges.ts";
+import { runLog } from "../../src/sim/log/run.ts";
+import type { ProcessScript } from "../../src/sim/log/run-script.ts";
 import { runsOf, variantsOf } from "../support/long.ts";
 
 describe("a run of the log on the simulated disk", () => {

@@ -7,7 +7,7 @@ import { FrameKind, frameHeader } from "../../src/log/format/format.ts";
 import { FrameBuilder } from "../../src/log/format/frame-writer.ts";
 import { BatchKind } from "../../src/model/batch.ts";
 import { DataFolderError } from "../../src/model/disk-errors.ts";
-import { sectorBytes } from "../../src/sim/file-node.ts";
+import { sectorBytes } from "../../src/sim/storage/file-node.ts";
 import {
   append,
   appendAll,

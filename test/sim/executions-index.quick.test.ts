@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { describe } from "node:test";
 import { batchHeader, frameHeader, journalIndexFile } from "../../src/log/format/format.ts";
 import { DiskError } from "../../src/model/disk-errors.ts";
-import { FileNode } from "../../src/sim/file-node.ts";
+import { FileNode } from "../../src/sim/storage/file-node.ts";
 import {
   allSurvives,
   append,

@@ -7,7 +7,7 @@ import { describe } from "node:test";
 import type { GroupLog, NewGroup } from "../../src/log/state/types.ts";
 import { NoSpaceError } from "../../src/model/disk-errors.ts";
 import { TailraceError } from "../../src/model/errors.ts";
-import { FileNode } from "../../src/sim/file-node.ts";
+import { FileNode } from "../../src/sim/storage/file-node.ts";
 import {
   allSurvives,
   append,

@@ -3,7 +3,7 @@
  * a journal file.
  */
 import assert from "node:assert/strict";
-import { FileNode } from "../../src/sim/file-node.ts";
+import { FileNode } from "../../src/sim/storage/file-node.ts";
 import {
   append,
   appendAll,

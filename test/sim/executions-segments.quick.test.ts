@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { describe } from "node:test";
 import { BatchKind } from "../../src/model/batch.ts";
 import { TailraceError } from "../../src/model/errors.ts";
-import { sectorBytes } from "../../src/sim/file-node.ts";
+import { sectorBytes } from "../../src/sim/storage/file-node.ts";
 import { endSegments } from "../support/end-segments.ts";
 import {
   allSurvives,

@@ -5,7 +5,7 @@ import { segmentName } from "../../src/log/format/format.ts";
 import { BatchKind, type StoredBatch } from "../../src/model/batch.ts";
 import { DiskError, NoSpaceError } from "../../src/model/disk-errors.ts";
 import { TailraceError } from "../../src/model/errors.ts";
-import { FolderNode } from "../../src/sim/folder-node.ts";
+import { FolderNode } from "../../src/sim/storage/folder-node.ts";
 import {
   ampleBytes,
   append,

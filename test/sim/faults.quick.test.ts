@@ -7,7 +7,7 @@ import { describe, test } from "node:test";
 import type { GroupLog } from "../../src/log/state/types.ts";
 import { BatchKind } from "../../src/model/batch.ts";
 import { DiskError, NoSpaceError } from "../../src/model/disk-errors.ts";
-import { passTime } from "../../src/sim/timeline.ts";
+import { passTime } from "../../src/sim/common/timeline.ts";
 import { runsOf } from "../support/long.ts";
 import { ampleBytes, kibibyte, Machine, readAll } from "./support/machine.ts";
 

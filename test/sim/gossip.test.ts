@@ -1,6 +1,6 @@
 /** Random runs of the gossip simulator. */
 import { describe } from "node:test";
-import { gossipSimulation } from "../../src/sim/gossip-simulation.ts";
+import { gossipSimulation } from "../../src/sim/gossip/simulation.ts";
 import { randomRuns } from "./support/random-runs.ts";
 
 describe("gossip, whose members must agree after each fault,", () => {

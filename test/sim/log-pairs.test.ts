@@ -4,8 +4,8 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SimRandom } from "../../src/sim/random.ts";
-import { passTime, Timeline } from "../../src/sim/timeline.ts";
+import { SimRandom } from "../../src/sim/common/random.ts";
+import { passTime, Timeline } from "../../src/sim/common/timeline.ts";
 import { runsOf } from "../support/long.ts";
 import { follow, Side } from "./support/log-pair.ts";
 

@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { describe, test } from "node:test";
-import { shortened } from "../../src/sim/campaign.ts";
 import { faults } from "../../src/sim/node/faults.ts";
 import { drawPlan, type Plan } from "../../src/sim/node/plan.ts";
 import { nodeSimulation } from "../../src/sim/node/simulation.ts";
+import { shortened } from "../../src/sim/runner/campaign.ts";
 import { root } from "../support/doc-pages.ts";
 import { randomRuns } from "./support/random-runs.ts";
 

@@ -1,13 +1,13 @@
 /** A profile changes the runs that request it, and no others. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { planOf } from "../../src/sim/log-draw-plan.ts";
-import { type Profile, profileNames } from "../../src/sim/log-profiles.ts";
-import { runLog } from "../../src/sim/log-run.ts";
-import { logSimulation } from "../../src/sim/log-simulation.ts";
-import { SimRandom } from "../../src/sim/random.ts";
-import { readScript, scriptOf, scriptText } from "../../src/sim/run-script.ts";
-import { profileNamed } from "../../src/sim/simulation.ts";
+import { SimRandom } from "../../src/sim/common/random.ts";
+import { planOf } from "../../src/sim/log/draw-plan.ts";
+import { type Profile, profileNames } from "../../src/sim/log/profiles.ts";
+import { runLog } from "../../src/sim/log/run.ts";
+import { readScript, scriptOf, scriptText } from "../../src/sim/log/run-script.ts";
+import { logSimulation } from "../../src/sim/log/simulation.ts";
+import { profileNamed } from "../../src/sim/runner/simulation.ts";
 import { runsOf } from "../support/long.ts";
 
 const options = { timeout: 120_000 };

@@ -1,7 +1,7 @@
 /** Random runs of each profile, which steer toward events that are otherwise rare. */
 import { describe } from "node:test";
-import type { Profile } from "../../src/sim/log-profiles.ts";
-import { logSimulation } from "../../src/sim/log-simulation.ts";
+import type { Profile } from "../../src/sim/log/profiles.ts";
+import { logSimulation } from "../../src/sim/log/simulation.ts";
 import { randomRuns } from "./support/random-runs.ts";
 
 const profiles: Record<Profile, { readonly seeds: number; readonly mustCover: readonly string[] }> = {

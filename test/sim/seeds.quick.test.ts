@@ -1,7 +1,7 @@
 /** A few seeds of each simulator. The other tiers run enough of them to cover each fault. */
 import { describe } from "node:test";
 import { loadSimulation } from "../../src/sim/command/load-simulation.ts";
-import { type SimulationName, simulationNames } from "../../src/sim/simulation.ts";
+import { type SimulationName, simulationNames } from "../../src/sim/runner/simulation.ts";
 import { randomRuns } from "./support/random-runs.ts";
 
 const seeds: Record<Exclude<SimulationName, "node">, number> = {

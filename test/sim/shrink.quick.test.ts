@@ -1,10 +1,10 @@
 /** A failing run is found, shrunk and replayed. A disk that lies about syncs causes the failure. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import type { SimDisk } from "../../src/sim/disk.ts";
-import { type RunReport, runLog } from "../../src/sim/log-run.ts";
-import { type RunScript, readScript, scriptText, shorterScripts } from "../../src/sim/run-script.ts";
-import { shrink } from "../../src/sim/shrink.ts";
+import { type RunReport, runLog } from "../../src/sim/log/run.ts";
+import { type RunScript, readScript, scriptText, shorterScripts } from "../../src/sim/log/run-script.ts";
+import { shrink } from "../../src/sim/runner/shrink.ts";
+import type { SimDisk } from "../../src/sim/storage/disk.ts";
 
 /** Some syncs of the journal report success without any effect. */
 function lies(disk: SimDisk): void {

@@ -10,7 +10,7 @@ import type { LocalStream } from "../../stream/local-stream.ts";
 import type { ReadResult, Receipt } from "../../stream/types.ts";
 import { decodePage } from "../../wire/archive-list.ts";
 import { valueIn } from "../cluster/payload.ts";
-import { must } from "../must.ts";
+import { must } from "../common/must.ts";
 import { clockErrorMaxMs } from "./ledger.ts";
 import { startMicros } from "./node.ts";
 

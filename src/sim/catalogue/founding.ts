@@ -16,7 +16,7 @@ import { metaGroup, metaName } from "../../stream/meta-log.ts";
 import { builtInSettings } from "../../stream/settings.ts";
 import { noneChosen } from "../../wire/catalogue.ts";
 import { createdStateBytes, decodeCheckpoint, encodeCheckpoint } from "../../wire/checkpoint.ts";
-import type { SimRandom } from "../random.ts";
+import type { SimRandom } from "../common/random.ts";
 
 export interface Founding {
   readonly firstBatch: FirstMetaBatch;

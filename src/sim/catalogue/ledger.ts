@@ -7,7 +7,7 @@
  * @module
  */
 import type { AppendResult } from "../../stream/types.ts";
-import { must } from "../must.ts";
+import { must } from "../common/must.ts";
 import type { CatalogueProcess } from "./node.ts";
 
 /** How long a stream must be kept. At most one is above 0. */

@@ -8,7 +8,7 @@ import { present } from "../../base/assert.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import { count } from "../cluster/world.ts";
 
-import type { SimRandom } from "../random.ts";
+import type { SimRandom } from "../common/random.ts";
 import { clockErrorMaxMs } from "./ledger.ts";
 import type { CatalogueWorld } from "./node.ts";
 import { wait } from "./world.ts";

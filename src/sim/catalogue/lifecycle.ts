@@ -14,9 +14,9 @@ import { streamNotFound } from "../../stream/stream-errors.ts";
 import type { AppendOptions } from "../../stream/types.ts";
 import { payloadOf } from "../cluster/payload.ts";
 import { count } from "../cluster/world.ts";
-import { must } from "../must.ts";
+import { must } from "../common/must.ts";
 
-import { SimRandom } from "../random.ts";
+import { SimRandom } from "../common/random.ts";
 import { founder } from "./founding.ts";
 import { Ledger } from "./ledger.ts";
 import { endFaults, faultEvents, injectFaults } from "./lifecycle-faults.ts";

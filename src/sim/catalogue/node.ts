@@ -36,10 +36,10 @@ import type { Peer, SimNetwork } from "../cluster/network.ts";
 import { folderPath, volumeBytes } from "../cluster/node.ts";
 import { pausedDisk } from "../cluster/paused-disk.ts";
 import { ProcessClock } from "../cluster/process-clock.ts";
-import { SimDisk, type Tally } from "../disk.ts";
-import type { SimRandom } from "../random.ts";
-import type { SimStore } from "../store.ts";
-import type { Timeline } from "../timeline.ts";
+import type { SimRandom } from "../common/random.ts";
+import type { Timeline } from "../common/timeline.ts";
+import { SimDisk, type Tally } from "../storage/disk.ts";
+import type { SimStore } from "../storage/store.ts";
 import { clusterLogs } from "./archive-logs.ts";
 import type { Founding } from "./founding.ts";
 

@@ -10,8 +10,8 @@ import { metaGroup } from "../../stream/meta-log.ts";
 import { createdStateBytes, decodeCheckpoint } from "../../wire/checkpoint.ts";
 import { payloadOf } from "../cluster/payload.ts";
 import { count } from "../cluster/world.ts";
-import { Broken, must } from "../must.ts";
-import { SimRandom } from "../random.ts";
+import { Broken, must } from "../common/must.ts";
+import { SimRandom } from "../common/random.ts";
 import { founder } from "./founding.ts";
 import type { CatalogueNode, CatalogueProcess, CatalogueWorld } from "./node.ts";
 

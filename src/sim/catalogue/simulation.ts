@@ -1,5 +1,5 @@
-import { withoutParts } from "../shrink.ts";
-import type { Simulation } from "../simulation.ts";
+import { withoutParts } from "../runner/shrink.ts";
+import type { Simulation } from "../runner/simulation.ts";
 import { archiveEvents, runArchive } from "./archive.ts";
 import { lifecycleEvents, runLifecycle } from "./lifecycle.ts";
 import { events, runCatalogue } from "./run.ts";

@@ -6,8 +6,8 @@
  */
 import type { LocalStream } from "../../stream/local-stream.ts";
 import { payloadOf } from "../cluster/payload.ts";
-import { must } from "../must.ts";
-import type { SimRandom } from "../random.ts";
+import { must } from "../common/must.ts";
+import type { SimRandom } from "../common/random.ts";
 import type { CatalogueProcess, CatalogueWorld } from "./node.ts";
 import { outcomeOf, wait } from "./world.ts";
 

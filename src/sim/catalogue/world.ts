@@ -7,11 +7,11 @@ import { isBug } from "../../base/assert.ts";
 import type { NetworkPlan } from "../cluster/network.ts";
 import { SimNetwork } from "../cluster/network.ts";
 import { count } from "../cluster/world.ts";
-import type { Tally } from "../disk.ts";
-import { SimRandom } from "../random.ts";
-import type { Simulation, SimulationOptions, SimulationReport } from "../simulation.ts";
-import { SimStore } from "../store.ts";
-import { passTime, Timeline } from "../timeline.ts";
+import { SimRandom } from "../common/random.ts";
+import { passTime, Timeline } from "../common/timeline.ts";
+import type { Simulation, SimulationOptions, SimulationReport } from "../runner/simulation.ts";
+import type { Tally } from "../storage/disk.ts";
+import { SimStore } from "../storage/store.ts";
 import { type ArchiveSettings, CatalogueNode, type CatalogueWorld } from "./node.ts";
 
 /** The numbers of the episodes to run. The seed and the number determine an episode. */

@@ -10,10 +10,10 @@ import { openDataFolder } from "../../log/data-folder.ts";
 import type { DataFolder } from "../../log/state/types.ts";
 import { nodeOf, type ReplicaId } from "../../raft/types.ts";
 import { hexOf } from "../../replica/core-batch.ts";
-import { SimDisk } from "../disk.ts";
-import { instantDisk } from "../instant-disk.ts";
-import { must } from "../must.ts";
-import { SimRandom } from "../random.ts";
+import { must } from "../common/must.ts";
+import { SimRandom } from "../common/random.ts";
+import { SimDisk } from "../storage/disk.ts";
+import { instantDisk } from "../storage/instant-disk.ts";
 import { folderPath, type SimNode, volumeBytes } from "./node.ts";
 import { count, type World } from "./world.ts";
 

@@ -6,8 +6,8 @@
  * @module
  */
 import { parseSegmentName } from "../../log/format/format.ts";
-import type { FileNode } from "../file-node.ts";
-import type { SimRandom } from "../random.ts";
+import type { SimRandom } from "../common/random.ts";
+import type { FileNode } from "../storage/file-node.ts";
 import type { SimNode } from "./node.ts";
 import { othersHaveMajority } from "./old-disks.ts";
 import { count, type World } from "./world.ts";

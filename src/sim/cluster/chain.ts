@@ -3,7 +3,7 @@
  * committed log is one of these chains.
  * @module
  */
-import { must } from "../must.ts";
+import { must } from "../common/must.ts";
 
 /** A batch, with the digest of the batch before it. */
 interface Link {

@@ -4,7 +4,7 @@
  * @module
  */
 import { nodeOf, type ReplicaId, replicaId } from "../../raft/types.ts";
-import { SimRandom } from "../random.ts";
+import { SimRandom } from "../common/random.ts";
 import type { SimNode } from "./node.ts";
 import { count, type GroupRecord, sleep, type World } from "./world.ts";
 

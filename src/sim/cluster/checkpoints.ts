@@ -12,7 +12,7 @@ import { hexOf, votersIn } from "../../replica/core-batch.ts";
 import { Producers } from "../../stream/producers.ts";
 import { UndoList } from "../../stream/undo-list.ts";
 import type { StoredProducer } from "../../wire/checkpoint.ts";
-import { must } from "../must.ts";
+import { must } from "../common/must.ts";
 
 /** Verifies all checkpoints of a log. Returns how many it verified, not counting the checkpoint at the log's base. */
 export async function checkCheckpoints(log: GroupLog): Promise<number> {

@@ -4,7 +4,7 @@
  */
 import type { LogOptions } from "../../log/state/settings.ts";
 import { lanSettings } from "../../raft/types.ts";
-import { SimRandom } from "../random.ts";
+import { SimRandom } from "../common/random.ts";
 import {
   type ClusterPlan,
   type Fault,

@@ -3,7 +3,7 @@
  * changes of voters and groups, and `old-disks.ts` for restored disks.
  * @module
  */
-import { SimRandom } from "../random.ts";
+import { SimRandom } from "../common/random.ts";
 import { flipBit } from "./bit-flips.ts";
 import type { Changes } from "./changes.ts";
 import { type SimNode, volumeBytes } from "./node.ts";

@@ -19,8 +19,8 @@ import {
   type ReplicaId,
 } from "../../raft/types.ts";
 import { hexOf } from "../../replica/core-batch.ts";
-import { must } from "../must.ts";
-import type { Timeline } from "../timeline.ts";
+import { must } from "../common/must.ts";
+import type { Timeline } from "../common/timeline.ts";
 import { Chain } from "./chain.ts";
 import { keptOf, PromiseWatch } from "./promise-watch.ts";
 import { SessionWatch } from "./session-watch.ts";

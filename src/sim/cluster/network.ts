@@ -10,8 +10,8 @@ import type { FollowerMessage, LeaderMessage, NodeId, RaftCall } from "../../raf
 import { hexOf } from "../../replica/core-batch.ts";
 import type { PeerNet, StoredRange } from "../../replica/peer-net.ts";
 import type { RaftDriver } from "../../replica/raft-driver.ts";
-import type { SimRandom } from "../random.ts";
-import type { Timeline } from "../timeline.ts";
+import type { SimRandom } from "../common/random.ts";
+import type { Timeline } from "../common/timeline.ts";
 
 /** A process on the network. Messages to a paused process are handled when it resumes. */
 export interface Peer {

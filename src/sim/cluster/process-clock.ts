@@ -4,7 +4,7 @@
  * @module
  */
 import type { Clock, Timer } from "../../host/clock.ts";
-import type { Timeline } from "../timeline.ts";
+import type { Timeline } from "../common/timeline.ts";
 
 /** All timers and messages of a process pass through `run`. */
 export class ProcessClock implements Clock {

@@ -3,7 +3,7 @@
  * @module
  */
 import { lanSettings } from "../../raft/types.ts";
-import type { SimRandom } from "../random.ts";
+import type { SimRandom } from "../common/random.ts";
 import type { ClusterPlan, FaultWeights } from "./plan.ts";
 
 /** Each profile is named after the events that it makes frequent. */

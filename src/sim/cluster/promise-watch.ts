@@ -5,7 +5,7 @@
  */
 import type { Group } from "../../raft/group.ts";
 import { type NodeId, nodeOf, type ReplicaId } from "../../raft/types.ts";
-import { must } from "../must.ts";
+import { must } from "../common/must.ts";
 
 /** The promises of one replica. */
 interface Promises {

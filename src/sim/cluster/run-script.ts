@@ -5,8 +5,8 @@
  *   for clients.
  * @module
  */
-import { numbersIn, rangesOf } from "../number-ranges.ts";
-import { withoutParts } from "../shrink.ts";
+import { numbersIn, rangesOf } from "../common/number-ranges.ts";
+import { withoutParts } from "../runner/shrink.ts";
 import type { ClusterPlan } from "./plan.ts";
 
 export interface RunScript {

@@ -8,7 +8,7 @@
 import type { Effect } from "../../raft/effects.ts";
 import type { Hello, Input } from "../../raft/inputs.ts";
 import type { NodeId } from "../../raft/types.ts";
-import { must } from "../must.ts";
+import { must } from "../common/must.ts";
 
 /** The accepted sessions of one process. */
 export class SessionWatch {

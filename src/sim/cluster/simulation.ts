@@ -1,4 +1,4 @@
-import type { Simulation } from "../simulation.ts";
+import type { Simulation } from "../runner/simulation.ts";
 import { mustHappen, rare } from "./coverage.ts";
 import { type ClusterProfile, profileNames } from "./profiles.ts";
 import { runCluster } from "./run.ts";

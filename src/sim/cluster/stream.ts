@@ -21,8 +21,8 @@ import { type StreamContext, StreamLog } from "../../stream/stream-log.ts";
 import type { AppendResult as StreamResult } from "../../stream/types.ts";
 import { Usage } from "../../stream/usage.ts";
 import type { CheckpointState } from "../../wire/checkpoint.ts";
-import { withoutCatalogue } from "../without-catalogue.ts";
 import { payloadOf, valueIn } from "./payload.ts";
+import { withoutCatalogue } from "./without-catalogue.ts";
 import { count, type World } from "./world.ts";
 
 export interface AppendRequest {

@@ -4,8 +4,8 @@
  */
 import type { Hash } from "../../host/hash.ts";
 import type { NodeId, ReplicaId } from "../../raft/types.ts";
-import type { SimDisk, Tally } from "../disk.ts";
-import type { Timeline } from "../timeline.ts";
+import type { Timeline } from "../common/timeline.ts";
+import type { SimDisk, Tally } from "../storage/disk.ts";
 import type { Archive } from "./archive.ts";
 import type { Invariants } from "./invariants.ts";
 import type { SimNetwork } from "./network.ts";

@@ -2,7 +2,7 @@
  * Finds a simulator by its name.
  * @module
  */
-import type { Simulation, SimulationName } from "../simulation.ts";
+import type { Simulation, SimulationName } from "../runner/simulation.ts";
 
 /** Loads one simulator, without loading the others. */
 export async function loadSimulation(name: SimulationName): Promise<Simulation<unknown>> {
@@ -10,7 +10,7 @@ export async function loadSimulation(name: SimulationName): Promise<Simulation<u
     case "node":
       return (await import("../node/simulation.ts")).nodeSimulation;
     case "log":
-      return (await import("../log-simulation.ts")).logSimulation;
+      return (await import("../log/simulation.ts")).logSimulation;
     case "cluster":
       return (await import("../cluster/simulation.ts")).clusterSimulation;
     case "catalogue":
@@ -22,6 +22,6 @@ export async function loadSimulation(name: SimulationName): Promise<Simulation<u
     case "routing":
       return (await import("../catalogue/routing.ts")).routingSimulation;
     case "gossip":
-      return (await import("../gossip-simulation.ts")).gossipSimulation;
+      return (await import("../gossip/simulation.ts")).gossipSimulation;
   }
 }

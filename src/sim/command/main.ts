@@ -4,8 +4,8 @@
  * @module
  */
 import { Argument, Command, InvalidArgumentError } from "commander";
-import { countsText, runCampaign } from "../campaign.ts";
-import { profileNamed, type SimulationName, simulationNames } from "../simulation.ts";
+import { countsText, runCampaign } from "../runner/campaign.ts";
+import { profileNamed, type SimulationName, simulationNames } from "../runner/simulation.ts";
 import { loadSimulation } from "./load-simulation.ts";
 
 interface Flags {

@@ -7,7 +7,7 @@ import { present } from "../../base/assert.ts";
 import { RequestError, type StreamOptions, type Tailrace, text, toRequestError } from "../../client/index.ts";
 import type { NodeOptions } from "../../node/options.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
-import type { SimRandom } from "../random.ts";
+import type { SimRandom } from "../common/random.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Ledger, StreamLedger } from "./ledger.ts";
 import type { Salvage } from "./salvage.ts";

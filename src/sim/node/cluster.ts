@@ -10,8 +10,8 @@ import { createFetchTransport } from "../../client/transport/fetch-transport.ts"
 import { connectionWindowBytes, postOver } from "../../client/transport/http2-post.ts";
 import { Http2Client } from "../../http/http2-client.ts";
 import type { NodeOptions } from "../../node/options.ts";
-import type { SimRandom } from "../random.ts";
-import { SimStore } from "../store.ts";
+import type { SimRandom } from "../common/random.ts";
+import { SimStore } from "../storage/store.ts";
 import { LateRequests } from "./late-requests.ts";
 import { apiPort, dataFolder, Machine, peerPort, type Site } from "./machine.ts";
 import { SimNetwork } from "./network.ts";

@@ -27,8 +27,8 @@ import {
   type RecoverStreamsResponse,
   ServerState,
 } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
-import type { SimRandom } from "../random.ts";
-import { readOnlyDisk } from "../read-only-disk.ts";
+import type { SimRandom } from "../common/random.ts";
+import { readOnlyDisk } from "../storage/read-only-disk.ts";
 import type { Scene } from "./app.ts";
 import { checkBackup, noTally } from "./backup-check.ts";
 import { type Copy, copiesOn, repairPlanOf } from "./folders.ts";

@@ -2,8 +2,9 @@
  * Damages the files of a data folder.
  * @module
  */
-import type { FileNode } from "../file-node.ts";
-import type { SimRandom } from "../random.ts";
+
+import type { SimRandom } from "../common/random.ts";
+import type { FileNode } from "../storage/file-node.ts";
 import { dataFolder, type Machine } from "./machine.ts";
 
 export interface SeenFile {

@@ -2,8 +2,8 @@
  * Faults that pass by themselves, and damage no stored data. Each resolves when it has ended.
  * @module
  */
-import type { SimRandom } from "../random.ts";
-import { noStoreFaults } from "../store.ts";
+import type { SimRandom } from "../common/random.ts";
+import { noStoreFaults } from "../storage/store.ts";
 import { appAddress, type Cluster } from "./cluster.ts";
 import { lateMaxMs } from "./late-requests.ts";
 import type { Machine } from "./machine.ts";

@@ -7,7 +7,7 @@ import { DataFolderError } from "../../model/disk-errors.ts";
 import { checkFolder } from "../../offline/check/folder-check.ts";
 import { planFor } from "../../offline/repair.ts";
 import type { RepairPlan, RepairRequest } from "../../offline/repair-plan.ts";
-import { readOnlyDisk } from "../read-only-disk.ts";
+import { readOnlyDisk } from "../storage/read-only-disk.ts";
 import { valuePattern } from "./ledger.ts";
 import { dataFolder, type Machine } from "./machine.ts";
 

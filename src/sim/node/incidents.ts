@@ -5,7 +5,7 @@
  * @module
  */
 import { consumersName, metaName } from "../../model/stream-name.ts";
-import type { SimRandom } from "../random.ts";
+import type { SimRandom } from "../common/random.ts";
 import { App, type Scene } from "./app.ts";
 import { beforeLaterWrites, damage, filesOf, type SeenFile } from "./damage.ts";
 import { namesOf } from "./faults.ts";

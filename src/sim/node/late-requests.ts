@@ -4,7 +4,7 @@
  * @module
  */
 import type { PostRequest, PostResponse } from "../../client/transport/fetch-transport.ts";
-import type { SimRandom } from "../random.ts";
+import type { SimRandom } from "../common/random.ts";
 import type { World } from "./world.ts";
 
 type Post = (url: string, request: PostRequest) => Promise<PostResponse>;

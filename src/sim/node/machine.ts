@@ -9,10 +9,10 @@ import { DataFolderError, DiskError, NoSpaceError } from "../../model/disk-error
 import { createNodeOn } from "../../node/create-node.ts";
 import type { NodeHost } from "../../node/host.ts";
 import type { NodeOptions, TailraceNode } from "../../node/options.ts";
-import { SimDisk } from "../disk.ts";
-import { FolderNode } from "../folder-node.ts";
-import type { SimRandom } from "../random.ts";
-import type { SimStore } from "../store.ts";
+import type { SimRandom } from "../common/random.ts";
+import { SimDisk } from "../storage/disk.ts";
+import { FolderNode } from "../storage/folder-node.ts";
+import type { SimStore } from "../storage/store.ts";
 import type { SimNetwork } from "./network.ts";
 import { Process, type World } from "./world.ts";
 

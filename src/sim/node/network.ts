@@ -8,7 +8,7 @@ import { EventEmitter } from "node:events";
 import type * as net from "node:net";
 import { Duplex } from "node:stream";
 import type { Network } from "../../host/host.ts";
-import type { SimRandom } from "../random.ts";
+import type { SimRandom } from "../common/random.ts";
 import type { Process, World } from "./world.ts";
 
 /** A fault of the links from some addresses to others. */

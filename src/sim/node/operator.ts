@@ -11,7 +11,7 @@ import type { Overview } from "../../cluster/diagnosis/overview.ts";
 import { planOf, previewAdvice } from "../../cluster/diagnosis/recovery.ts";
 import { ArchiveService } from "../../wire/gen/tailrace/v1/archive_pb.ts";
 import type { RecoveredStream } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
-import type { SimRandom } from "../random.ts";
+import type { SimRandom } from "../common/random.ts";
 import { remedyIn } from "./advice.ts";
 import type { App, Scene } from "./app.ts";
 import { Commands } from "./commands.ts";

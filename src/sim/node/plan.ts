@@ -3,7 +3,7 @@
  * @module
  */
 import { crc32 } from "node:zlib";
-import { SimRandom } from "../random.ts";
+import { SimRandom } from "../common/random.ts";
 import type { Shape } from "./cluster.ts";
 import { type FaultKind, faults } from "./faults.ts";
 import type { IncidentKind } from "./incidents.ts";

@@ -11,9 +11,9 @@ import { crc32 } from "node:zlib";
 import { assert } from "../../base/assert.ts";
 import type { EventLoop, Timer } from "../../host/clock.ts";
 import { turnEndQueue } from "../../host/turn-end.ts";
-import type { Tally } from "../disk.ts";
-import { SimRandom } from "../random.ts";
-import { Timeline } from "../timeline.ts";
+import { SimRandom } from "../common/random.ts";
+import { Timeline } from "../common/timeline.ts";
+import type { Tally } from "../storage/disk.ts";
 
 const { drainMicrotasks } = createRequire(import.meta.url)("bun:jsc") as { drainMicrotasks(): void };
 

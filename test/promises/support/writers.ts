@@ -7,9 +7,9 @@
 import type { GroupLog } from "../../../src/log/state/types.ts";
 import type { ProducerPosition } from "../../../src/model/batch.ts";
 import { TailraceError } from "../../../src/model/errors.ts";
-import type { Tally } from "../../../src/sim/disk.ts";
-import { must } from "../../../src/sim/must.ts";
-import type { SimRandom } from "../../../src/sim/random.ts";
+import { must } from "../../../src/sim/common/must.ts";
+import type { SimRandom } from "../../../src/sim/common/random.ts";
+import type { Tally } from "../../../src/sim/storage/disk.ts";
 import type { Stream } from "../../../src/stream/types.ts";
 import type { Call, History } from "./history.ts";
 import { type Conditions, hex } from "./naive-log.ts";

@@ -3,7 +3,7 @@
  * run fails with a message that matches `SAYS`.
  * @module
  */
-import type { SimulationName } from "../../../src/sim/simulation.ts";
+import type { SimulationName } from "../../../src/sim/runner/simulation.ts";
 import { failureOf } from "./simulations.ts";
 
 const [, , simulator, seeds, says = "", profile] = process.argv;

@@ -43,7 +43,7 @@ export const gossip: Mutants = {
       broken: "dead members are never contacted again",
       rule: "contact-the-dead",
       instead: "const lost = [...unknownSeeds(g)];",
-      fails: "src/sim/gossip-scripts.test.ts > the halves of a partitioned cluster merge again without seeds",
+      fails: "src/sim/gossip/scripts.test.ts > the halves of a partitioned cluster merge again without seeds",
     },
     {
       broken: "a member that is gone leaves no tombstone",

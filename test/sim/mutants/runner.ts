@@ -4,7 +4,7 @@
  */
 import { spawn } from "node:child_process";
 import { join } from "node:path";
-import type { SimulationName } from "../../../src/sim/simulation.ts";
+import type { SimulationName } from "../../../src/sim/runner/simulation.ts";
 import { escaped } from "../../support/escaped.ts";
 import type { Edits } from "./load.ts";
 import { findMarkers } from "./markers.ts";

@@ -3,7 +3,7 @@
  * @module
  */
 import { loadSimulation } from "../../../src/sim/command/load-simulation.ts";
-import { profileNamed, type SimulationName } from "../../../src/sim/simulation.ts";
+import { profileNamed, type SimulationName } from "../../../src/sim/runner/simulation.ts";
 
 /**
  * Runs a seed. Loads only the simulator that it needs.

@@ -5,7 +5,7 @@
  */
 import { upstreamOf } from "../../../src/raft/group.ts";
 import type { Stage } from "../../../src/sim/cluster/run.ts";
-import { SimRandom } from "../../../src/sim/random.ts";
+import { SimRandom } from "../../../src/sim/common/random.ts";
 import { Director } from "./director.ts";
 
 /** A voter's disk is replaced while another voter is behind. The two must not form a majority without the leader. */

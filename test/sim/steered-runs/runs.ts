@@ -7,7 +7,7 @@
 import { planOf } from "../../../src/sim/cluster/draw-plan.ts";
 import type { ClusterPlan, Fault, FaultKind } from "../../../src/sim/cluster/plan.ts";
 import type { ClusterRunOptions } from "../../../src/sim/cluster/run.ts";
-import { SimRandom } from "../../../src/sim/random.ts";
+import { SimRandom } from "../../../src/sim/common/random.ts";
 import {
   brokenSessions,
   changeBeforeCommit,

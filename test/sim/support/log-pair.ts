@@ -13,11 +13,11 @@ import type { DataFolder, GroupLog } from "../../../src/log/state/types.ts";
 import { BatchKind, type StoredBatch } from "../../../src/model/batch.ts";
 import { DiskError, NoSpaceError } from "../../../src/model/disk-errors.ts";
 import { TailraceError } from "../../../src/model/errors.ts";
-import { SimDisk } from "../../../src/sim/disk.ts";
-import { FileNode } from "../../../src/sim/file-node.ts";
-import { FolderNode } from "../../../src/sim/folder-node.ts";
-import type { SimRandom } from "../../../src/sim/random.ts";
-import { SimClock, type Timeline } from "../../../src/sim/timeline.ts";
+import type { SimRandom } from "../../../src/sim/common/random.ts";
+import { SimClock, type Timeline } from "../../../src/sim/common/timeline.ts";
+import { SimDisk } from "../../../src/sim/storage/disk.ts";
+import { FileNode } from "../../../src/sim/storage/file-node.ts";
+import { FolderNode } from "../../../src/sim/storage/folder-node.ts";
 import { endSegments } from "../../support/end-segments.ts";
 
 const group = 1;

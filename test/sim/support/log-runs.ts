@@ -1,5 +1,5 @@
-import { mustHappen, rarest } from "../../../src/sim/coverage.ts";
-import { logSimulation } from "../../../src/sim/log-simulation.ts";
+import { mustHappen, rarest } from "../../../src/sim/log/coverage.ts";
+import { logSimulation } from "../../../src/sim/log/simulation.ts";
 import { isLong } from "../../support/long.ts";
 import { randomRuns } from "./random-runs.ts";
 

@@ -12,9 +12,9 @@ import { segmentName } from "../../../src/log/format/format.ts";
 import type { LogOptions } from "../../../src/log/state/settings.ts";
 import type { AppendedBatch, DataFolder, GroupLog } from "../../../src/log/state/types.ts";
 import { BatchKind, type StoredBatch } from "../../../src/model/batch.ts";
-import { type DiskScript, SimDisk } from "../../../src/sim/disk.ts";
-import { SimRandom } from "../../../src/sim/random.ts";
-import { passTime, SimClock, Timeline } from "../../../src/sim/timeline.ts";
+import { SimRandom } from "../../../src/sim/common/random.ts";
+import { passTime, SimClock, Timeline } from "../../../src/sim/common/timeline.ts";
+import { type DiskScript, SimDisk } from "../../../src/sim/storage/disk.ts";
 import { endSegments } from "../../support/end-segments.ts";
 import { ScriptedDisk } from "./scripted-disk.ts";
 

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { runCampaign } from "../../../src/sim/campaign.ts";
-import type { Tally } from "../../../src/sim/disk.ts";
-import type { Simulation } from "../../../src/sim/simulation.ts";
+import { runCampaign } from "../../../src/sim/runner/campaign.ts";
+import type { Simulation } from "../../../src/sim/runner/simulation.ts";
+import type { Tally } from "../../../src/sim/storage/disk.ts";
 import { isLong, runsOf } from "../../support/long.ts";
 import { seedOfRun } from "../../support/seeded.ts";
 

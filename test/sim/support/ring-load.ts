@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { frameHeader } from "../../../src/log/format/format.ts";
 import type { DataFolder, GroupLog } from "../../../src/log/state/types.ts";
-import { FileNode } from "../../../src/sim/file-node.ts";
+import { FileNode } from "../../../src/sim/storage/file-node.ts";
 import { append, dataFolder, type Machine, syncedFrame } from "./machine.ts";
 import type { DiskCall, ScriptedDisk } from "./scripted-disk.ts";
 

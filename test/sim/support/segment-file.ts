@@ -3,7 +3,7 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { FileNode } from "../../../src/sim/file-node.ts";
+import { FileNode } from "../../../src/sim/storage/file-node.ts";
 import { type Machine, type OpenProcess, segmentPath } from "./machine.ts";
 import { calls } from "./scripted-disk.ts";
 

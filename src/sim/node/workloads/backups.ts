@@ -10,7 +10,7 @@ import { Hold } from "../../../backup/hold.ts";
 import { LogSource } from "../../../backup/log-source.ts";
 import { prune } from "../../../backup/prune.ts";
 import { selectionOf } from "../../../backup/selection.ts";
-import { SimStore } from "../../store.ts";
+import { SimStore } from "../../storage/store.ts";
 import type { Workload } from "../app.ts";
 import { checkBackup, noTally } from "../backup-check.ts";
 

@@ -1,6 +1,6 @@
 /**
  * Whether the previous release can use a catalogue. docs/reference/upgrades.md lists the same features, and
- * test/cluster/upgrade-back.test.ts tests each of them with that release.
+ * test/cluster/upgrades/back.test.ts tests each of them with that release.
  * @module
  */
 import type { ChosenVoters } from "./catalogue.ts";

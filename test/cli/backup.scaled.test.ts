@@ -1,5 +1,5 @@
 /**
- * `tailrace backup` and `tailrace restore` with a standalone node. test/cluster/backup.scaled.test.ts covers clusters under
+ * `tailrace backup` and `tailrace restore` with a standalone node. test/cluster/recovery/backup.scaled.test.ts covers clusters under
  * load.
  */
 

@@ -1,5 +1,5 @@
 /**
- * `tailrace debug` and SIGHUP with a standalone node. test/cluster/debugging.test.ts covers clusters, permissions and
+ * `tailrace debug` and SIGHUP with a standalone node. test/cluster/status/debugging.test.ts covers clusters, permissions and
  * secrets.
  */
 import assert from "node:assert/strict";

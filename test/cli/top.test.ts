@@ -1,4 +1,4 @@
-/** `tailrace top` with a standalone node. test/cluster/debugging.test.ts covers clusters. */
+/** `tailrace top` with a standalone node. test/cluster/status/debugging.test.ts covers clusters. */
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { test } from "node:test";

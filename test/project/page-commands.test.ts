@@ -1,5 +1,5 @@
 /**
- * Runs the documented commands for security and for a standalone node. test/cluster/page-commands.test.ts covers
+ * Runs the documented commands for security and for a standalone node. test/cluster/recovery/page-commands.test.ts covers
  * clusters. Pages that show command output have separate tests, which compare that output.
  */
 
@@ -216,7 +216,7 @@ describe("the reference on a standalone node", () => {
   });
 
   test("every tailrace command in their blocks has run", options, () => {
-    // test/cluster/page-commands.test.ts runs these.
+    // test/cluster/recovery/page-commands.test.ts runs these.
     const isForClusters = /tracing\.md tailrace debug /;
     // test/cli/settings.test.ts compares the output of `config show`.
     const notRun = shell.notRun(

@@ -18,7 +18,7 @@ export const tiers = {
 
 /** Whether a file may run again after a timeout. In the tests of durability, a reader that hangs may lack a record. */
 export function mayRunAgain(file) {
-  return !isDeterministic(file) && !/^test\/(durability|promises)\//.test(file);
+  return !isDeterministic(file) && !file.startsWith("test/durability/");
 }
 
 /** Unit tests and simulations. */

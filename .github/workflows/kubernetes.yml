@@ -4,7 +4,7 @@ on:
   push:
     branches: [main]
   pull_request:
-    paths: ["deploy/**", docs/reference/kubernetes.md, "test/kubernetes/**", .github/workflows/kubernetes.yml]
+    paths: ["deploy/**", docs/reference/kubernetes.md, "test/deploy/kubernetes/**", .github/workflows/kubernetes.yml]
   workflow_dispatch:
 
 permissions:

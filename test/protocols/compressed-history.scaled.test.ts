@@ -19,7 +19,6 @@ import { connect, text } from "../../src/client/index.ts";
 import { createFetchTransport, decompressedMaxBytes } from "../../src/client/transport/fetch-transport.ts";
 import { Feeds } from "../../src/server/service/feeds.ts";
 import { LogService, ReadRequestSchema } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
-import { offsetOf } from "../durable-streams/requests.ts";
 import { type Cluster, startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { listen } from "../support/faulty-link.ts";
@@ -34,6 +33,7 @@ import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 import { bundleWorker, startWorker } from "../support/workerd.ts";
 import { readAnswer } from "../transport/support/http1.ts";
+import { offsetOf } from "./durable-streams/requests.ts";
 import { envelope, type RawRequest, rawRequest } from "./support/raw-call.ts";
 import { startRealNode } from "./support/real-node.ts";
 

@@ -1,5 +1,5 @@
 /**
- * The chapters of docs/reference/rest.md that test/ingest/page.test.ts runs. test/protocols/rest-page.test.ts runs the
+ * The chapters of docs/reference/rest.md that test/protocols/ingest/page.test.ts runs. test/protocols/rest-page.test.ts runs the
  * others.
  * @module
  */

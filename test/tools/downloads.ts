@@ -119,7 +119,7 @@ export const downloads = {
 export const collector = new Download("collector", {
   what: "the OpenTelemetry Collector, built with Go (only with --long)",
   needs: ["go"],
-  files: filesIn("test/trace/collector", ["go.mod", "go.sum", "main.go"]),
+  files: filesIn("test/observability/trace/collector", ["go.mod", "go.sum", "main.go"]),
   script: 'CGO_ENABLED=0 go build -gcflags="all=-N -l" -ldflags="-s -w" -o otelcol .',
 });
 

@@ -1,5 +1,5 @@
 /**
- * The Helm chart as Helm renders it, and docs/reference/kubernetes.md. test/kubernetes/ runs its pods.
+ * The Helm chart as Helm renders it, and docs/reference/kubernetes.md. main.ts runs its pods.
  */
 
 import assert from "node:assert/strict";

@@ -1,7 +1,7 @@
 /**
  * Follows the guide, and compares the output of its commands. test/browser/docs.test.ts runs its web application,
- * test/examples/chat.test.ts its offline chat, test/cluster/recovery/page-commands.test.ts its cluster on several hosts, and
- * test/cluster/deploy/fly*.test.ts its Fly.io setup.
+ * test/examples/offline-chat.test.ts its offline chat, test/cluster/recovery/page-commands.test.ts its cluster on
+ * several hosts, and test/cluster/deploy/fly*.test.ts its Fly.io setup.
  */
 
 import assert from "node:assert/strict";

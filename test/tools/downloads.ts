@@ -96,9 +96,9 @@ export const downloads = {
     script: 'GOMODCACHE="$PWD/modules" go mod download -modcacherw',
   }),
   pythonExample: new Download("python-example", {
-    what: "the Python packages of examples/python",
+    what: "the Python packages of examples/python-grpc",
     needs: ["python3"],
-    files: filesIn("examples/python", ["requirements.txt"]),
+    files: filesIn("examples/python-grpc", ["requirements.txt"]),
     script: "python3 -m venv env && env/bin/python -m pip download -q -d wheels -r requirements.txt && rm -r env",
   }),
   javaExample: new Download("java-example", {

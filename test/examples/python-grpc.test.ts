@@ -6,7 +6,7 @@ const download = downloads.pythonExample;
 
 testExample({
   language: "Python",
-  folder: "python",
+  folder: "python-grpc",
   download,
   variables: { PIP_NO_INDEX: "1", PIP_FIND_LINKS: pathToFileURL(download.path("wheels")).href },
   program: ".venv/bin/python main.py",

@@ -1,4 +1,4 @@
-/** examples/chat in Chromium. */
+/** examples/offline-chat in Chromium. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { test } from "node:test";
@@ -58,6 +58,6 @@ test("messages written offline survive a reload and their tab, and arrive once",
 });
 
 test("the guide shows the file of the example", () => {
-  const code = fs.readFileSync(new URL("../../examples/chat/chat.ts", import.meta.url), "utf8");
+  const code = fs.readFileSync(new URL("../../examples/offline-chat/chat.ts", import.meta.url), "utf8");
   assert.ok(read("docs/guide/offline.md").includes(code));
 });

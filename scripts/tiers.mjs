@@ -39,8 +39,8 @@ export function measuresMemory(file) {
 }
 
 /**
- * Divides files among processes. The quick files of a folder share one, because loading and compiling the sources would
- * take most of their time. The short jobs come last, so that all lanes end together.
+ * Divides files among processes. The quick files of a top-level folder share one, because loading and compiling the
+ * sources would take most of their time. The short jobs come last, so that all lanes end together.
  */
 export function jobsOf(files) {
   const jobs = [];

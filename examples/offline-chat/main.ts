@@ -1,4 +1,4 @@
-/** `npm run example:chat`: a node, and a web server with the page. */
+/** `npm run example:offline-chat`: a node, and a web server with the page. */
 import { fileURLToPath } from "node:url";
 import { startNodes } from "../support/nodes.ts";
 

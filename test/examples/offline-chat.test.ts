@@ -27,7 +27,7 @@ test("messages written offline survive a reload and their tab, and arrive once",
   timeout: 180_000,
   ...ifChromium,
 }, async () => {
-  const example = startExample("chat");
+  const example = startExample("offline-chat");
   const pages = await startPages({ script: "" });
   try {
     const url = await example.until("it listened", () => /Open (\S+)#ana /.exec(example.output())?.[1]);

@@ -16,15 +16,15 @@ import { type Parts, table } from "./markdown.ts";
 
 /** The README's rows: a group, its work, and the words for a reader who is new to the benchmarks. */
 const headlines = [
-  ["chats", "3 nodes, most chats at once with 99 % of tokens within 250 ms", "AI chats at once, on three nodes"],
-  ["chats", "3 nodes, 30 chats: from the model to the page, median", "a token's delay from model to page, at 30 chats"],
+  ["small", "append 100 B, gRPC, 64 in flight", "appends of 100 B, on one node"],
+  ["bulk", "append 100 KB (tailrace: AppendStream, 1,000 records), 16 in flight", "appends of 100 KB, on one node"],
   [
     "answers",
     "three nodes: most answers at once with a 99th percentile below 250 ms, by Durable Streams",
     "live streams of 10 records a second, on three nodes",
   ],
-  ["small", "append 100 B, gRPC, 64 in flight", "appends of 100 B, on one node"],
-  ["bulk", "append 100 KB (tailrace: AppendStream, 1,000 records), 16 in flight", "appends of 100 KB, on one node"],
+  ["chats", "3 nodes, most chats at once with 99 % of tokens within 250 ms", "AI chats at once, on three nodes"],
+  ["chats", "3 nodes, 30 chats: from the model to the page, median", "a token's delay from model to page, at 30 chats"],
 ] as const;
 
 /** Beside other systems, but not beside variants of tailrace. */

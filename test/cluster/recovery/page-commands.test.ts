@@ -104,12 +104,12 @@ test("docs/reference/cluster-recovery.md: a node that lost its disk comes back u
   assert.equal(shell.sh(`tailrace read orders --server ${urlOf("b")} --consistency linearizable`), "one\n");
 });
 
-test("docs/reference/cluster-recovery.md: a lost host is replaced", options, async () => {
+test("docs/reference/cluster-nodes.md: a lost host is replaced", options, async () => {
   await loseDisks("c");
   launch("d");
   await nodes.get("d")?.ready(urlOf("d"));
-  await runWhenStable("reference/cluster-recovery.md", "tailrace cluster remove c");
-  await runWhenStable("reference/cluster-recovery.md", "tailrace cluster add d");
+  await runWhenStable("reference/cluster-nodes.md", "tailrace cluster remove c");
+  await runWhenStable("reference/cluster-nodes.md", "tailrace cluster add d");
   await untilHealthy();
 });
 
@@ -182,6 +182,32 @@ test(
   },
 );
 
+test("docs/reference/cluster-nodes.md: a voter is added and removed", options, async () => {
+  const page = "reference/cluster-nodes.md";
+  const streams = Array.from({ length: 8 }, (_, at) => `spread-${at}`);
+  for (const stream of streams) shell.sh(`echo kept | tailrace append ${stream}`);
+  await join("d");
+  await runWhenStable(page, "tailrace cluster add d");
+  await until(() => streamsHeldBy("d") > 0);
+  assert.match(shell.sh("tailrace cluster status", [0, 1]), /There are 4 voters/);
+
+  await runWhenStable(page, "tailrace cluster remove d");
+  await until(() => streamsHeldBy("d") === 0);
+  assert.equal(await nodes.get("d")?.end("SIGTERM"), 0);
+  nodes.delete("d");
+  await untilHealthy();
+  for (const stream of streams) assert.equal(shell.sh(`tailrace read ${stream} --consistency linearizable`), "kept\n");
+});
+
+test("docs/reference/cluster-nodes.md: an observer is added and retired", options, async () => {
+  await join("e");
+  assert.match(shell.sh("tailrace cluster members"), /^e +sjc +observer /m);
+  assert.equal(shell.sh(`tailrace read orders --server ${urlOf("e")} --consistency linearizable`), "one\n");
+  assert.equal(await nodes.get("e")?.end("SIGTERM"), 0);
+  nodes.delete("e");
+  await untilHealthy();
+});
+
 test("every tailrace command in the blocks of these pages has run", options, () => {
   // test/guide.test.ts runs the commands for a cluster on one machine.
   assert.deepEqual(
@@ -194,6 +220,7 @@ test("every tailrace command in the blocks of these pages has run", options, () 
     shell
       .notRun(
         "reference/cluster.md",
+        "reference/cluster-nodes.md",
         "reference/cluster-recovery.md",
         "reference/upgrades.md",
         "reference/runbook.md",
@@ -209,6 +236,22 @@ function launch(id: string): void {
   const address = new URL(urlOf(id)).hostname;
   const own = { "/var/lib/tailrace": id, "--node-id a": `--node-id ${id} ${pushFlags}`, "10.0.0.1:": `${address}:` };
   nodes.set(id, shell.start("guide/cluster.md", "tailrace serve --data /var/lib/tailrace --node-id", own));
+}
+
+/** Starts a node with its command from docs/reference/cluster-nodes.md, and waits until it is ready. */
+async function join(id: string): Promise<void> {
+  const start = `tailrace serve --data /var/lib/tailrace --node-id ${id}`;
+  const node = shell.start("reference/cluster-nodes.md", start, { "/var/lib/tailrace": id });
+  nodes.set(id, node);
+  await node.ready(urlOf(id));
+}
+
+/** The node's column HOLDS in the status, or NaN if the status lacks it. */
+function streamsHeldBy(id: string): number {
+  const status = shell.sh(shell.command("reference/cluster-nodes.md", "tailrace cluster status"), [0, 1]);
+  const rows = status.split("\n").map((line) => line.split(/ {2,}/));
+  const column = rows.find(([first]) => first === "ID")?.indexOf("HOLDS") ?? -1;
+  return Number(rows.find(([first]) => first === id)?.[column]);
 }
 
 /** The last command that an output names. */

@@ -20,11 +20,12 @@ test("the default message of each documented reason has a row", () => {
 });
 
 test("each quoted message is in the sources, except the AI SDK's own", () => {
-  const folder = "src/client/ai";
-  const sources = fs
-    .readdirSync(path.join(root, folder), { recursive: true, encoding: "utf8" })
-    .filter((name) => name.endsWith(".ts") && !name.endsWith(".test.ts"))
-    .map((name) => read(path.join(folder, name)));
+  const sources = ["src/client/ai", "clients/python/src/tailrace/chat"].flatMap((folder) =>
+    fs
+      .readdirSync(path.join(root, folder), { recursive: true, encoding: "utf8" })
+      .filter((name) => /(?<!\.test)\.(ts|py)$/.test(name))
+      .map((name) => read(path.join(folder, name))),
+  );
   assert.deepEqual(
     quotes.filter((quote) => !sources.some((source) => source.includes(quote))),
     ["An error occurred."],

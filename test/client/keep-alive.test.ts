@@ -4,7 +4,9 @@ import { after, before, test } from "node:test";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { keepAlive } from "../../src/client/append/keep-alive.ts";
 import { createClient } from "../../src/client/common/client.ts";
+import { SharedAbort } from "../../src/client/common/sharing.ts";
 import { connect, type Tailrace } from "../../src/client/index.ts";
+import { ClusterTransport } from "../../src/client/transport/cluster-transport.ts";
 import { createFetchTransport } from "../../src/client/transport/fetch-transport.ts";
 import { startTestNode, type TestNode } from "../protocols/support/test-node.ts";
 import { startLink } from "../support/faulty-link.ts";
@@ -25,7 +27,15 @@ after(async () => {
 async function deadlinesOf(baseUrl: string, writerTimeoutS: bigint, calls: number, onCall: (count: number) => unknown) {
   const kept = { name: `timed/${writerTimeoutS}`, settings: { writerTimeoutS } };
   await tailrace.services.streams.createStream(kept);
-  const { unary, stream } = createFetchTransport({ baseUrl });
+  const { unary, stream } = new ClusterTransport({
+    addresses: [baseUrl],
+    transportOf: (baseUrl) => createFetchTransport({ baseUrl }),
+    mayCall: () => false,
+    resolver: async function* () {},
+    picker: "configured",
+    judgesFirstContact: false,
+    closed: new SharedAbort(),
+  });
   const done = new AbortController();
   const deadlines: (number | undefined)[] = [];
   const client = createClient({

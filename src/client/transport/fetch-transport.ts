@@ -8,7 +8,6 @@
 import {
   create,
   type DescMessage,
-  type DescMethod,
   type DescMethodStreaming,
   type DescMethodUnary,
   fromBinary,
@@ -21,14 +20,14 @@ import { codeFromHttpStatus } from "@connectrpc/connect/protocol-connect";
 import { byteLengthOf, joinBytes } from "../../base/bytes.ts";
 import { varintBytes, writeVarint } from "../../base/varint.ts";
 import { ErrorDetailSchema, Fate, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
-import type { AppendRequest } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { marked, NotConnectedError, SilenceError } from "../common/errors.ts";
-import { progressListeners, silenceMaxMs } from "../common/retry.ts";
+import { progressListeners } from "../common/retry.ts";
 import { isWorkerd } from "../common/sharing.ts";
 import type { Token } from "../common/token.ts";
 import { parseEnd, parseError } from "./error-json.ts";
+import type { Wait } from "./health.ts";
 import { isPage } from "./resolver.ts";
-import { aged, pastStaleConnections, readWhileAlive } from "./stale-connections.ts";
+import { isSuspect, noteConnection } from "./thaw.ts";
 import type { Tokens } from "./tokens.ts";
 
 export interface FetchTransportOptions {
@@ -52,6 +51,9 @@ export interface PostRequest {
   readonly body: Uint8Array<ArrayBuffer> | AsyncIterable<Uint8Array>;
   readonly signal: AbortSignal;
 }
+
+/** The signal of a try that a prober watches. This transport reports the try's progress to it. */
+export type WatchedSignal = AbortSignal & { readonly wait?: Wait };
 
 const flagCompressed = 1;
 const flagEnd = 2;
@@ -81,31 +83,21 @@ export function createFetchTransport({ baseUrl, tokens, post = postByFetch }: Fe
   const urlOf = (method: DescMethodUnary | DescMethodStreaming) => `${base}/${method.parent.typeName}/${method.name}`;
   // An HTTP/2 client notices silence by its pings.
   const isFetch = post === postByFetch;
-  const openAlive = (
-    call: FetchCall,
-    method: DescMethod,
-    input: object,
-    limit: CallLimit,
-    token: Token | undefined,
-  ) => {
-    if (!isFetch) return open(call, post, token);
-    const url = `${base}/tailrace.v1.AccessService/GetCaller`;
-    return pastStaleConnections({
-      address: base,
-      method: method.name,
-      input,
-      header: call.header,
-      bytes: "length" in call.body ? call.body.length : 0,
-      signal: call.signal,
-      send: (signal, ageMs) =>
-        open({ ...call, signal, body: agedBody(method, input, ageMs) ?? call.body }, post, token),
-      probe: (signal) =>
-        open({ ...call, url, type: unaryType, body: new Uint8Array(0), signal }, post, token).then(bytesOf),
-      onSilence: limit.silence,
+  const openWatched = async (call: FetchCall, token: Token | undefined, wait: Wait | undefined) => {
+    if (!isFetch) return await open(call, post, token);
+    const { url, body, signal } = call;
+    wait?.sent("length" in body ? body.length : 0, isSuspect(base));
+    signal.addEventListener("abort", () => {
+      // A keep-alive has no time to wait for a `SilenceError`.
+      const isLate = url.endsWith("KeepAlive") && signal.reason?.name === "TimeoutError";
+      if (isLate || signal.reason instanceof SilenceError) noteConnection(base, false);
     });
+    const response = await open(call, post, token);
+    noteConnection(base, true);
+    return response;
   };
   return {
-    async unary(method, signal, timeoutMs, header, input, context) {
+    async unary(method, signal: WatchedSignal | undefined, timeoutMs, header, input, context) {
       const chosen = tokens?.of(context);
       const body = joinBytes(serialized(method.input, input));
       const call = { url: urlOf(method), type: unaryType, body, header, timeoutMs };
@@ -114,12 +106,9 @@ export function createFetchTransport({ baseUrl, tokens, post = postByFetch }: Fe
         const send = async () => {
           const bearer = await chosen?.bearer();
           const sent = { ...call, signal: limit.signal, bearer };
-          const response = await openAlive(sent, method, input, limit, chosen?.token);
-          // Deno removes both headers from a response that it decompresses.
-          const isPlain = response.headers.has("content-length") && !response.headers.has("content-encoding");
-          const maxBytes = isPlain ? Number.POSITIVE_INFINITY : decompressedMaxBytes;
-          const parts = isFetch && response.body && (await readWhileAlive(response.body, limit.silence, maxBytes));
-          return { headers: response.headers, bytes: parts ? joinBytes(parts) : await bytesOf(response) };
+          const response = await openWatched(sent, chosen?.token, signal?.wait);
+          const { headers, body } = isFetch ? response : { headers: response.headers };
+          return { headers, bytes: await (body ? wholeBody(body, headers, limit, signal?.wait) : bytesOf(response)) };
         };
         const { headers, bytes } = await send().catch((error) => {
           if (isRenewable(error, chosen?.token)) return send();
@@ -131,7 +120,7 @@ export function createFetchTransport({ baseUrl, tokens, post = postByFetch }: Fe
       });
     },
 
-    async stream(method, signal, timeoutMs, header, input, context) {
+    async stream(method, signal: WatchedSignal | undefined, timeoutMs, header, input, context) {
       const chosen = tokens?.of(context);
       const requests = enveloped(method.input, input);
       const body = method.methodKind === "server_streaming" ? await joined(requests) : requests;
@@ -140,20 +129,40 @@ export function createFetchTransport({ baseUrl, tokens, post = postByFetch }: Fe
       const limit = new CallLimit(signal, timeoutMs);
       return await limit.run(async () => {
         const bearer = await chosen?.bearer();
-        const response = await openAlive({ ...call, signal: limit.signal, bearer }, method, {}, limit, chosen?.token);
+        const response = await openWatched({ ...call, signal: limit.signal, bearer }, chosen?.token, signal?.wait);
         const rejected = () => bearer !== undefined && chosen?.token.reject(bearer);
         // In Expo, each access returns new headers, but `progressListeners` needs their identity.
         const { headers } = response;
-        const message = messagesOf(method.output, { headers, body: response.body }, { trailer, limit, rejected });
+        const receiving = { trailer, limit, rejected, wait: signal?.wait };
+        const message = messagesOf(method.output, { headers, body: response.body }, receiving);
         return { stream: true, service: method.parent, method, header: headers, trailer, message };
       });
     },
   };
 }
 
-function agedBody(method: DescMethod, input: Partial<AppendRequest>, ageMs: number): PostRequest["body"] | undefined {
-  const copy: Record<string, unknown> = aged(input, ageMs);
-  return copy === input ? undefined : joinBytes(serialized(method.input, copy));
+/** Reads the response of a unary call from `fetch`, and reports each part. */
+async function wholeBody(
+  body: ReadableStream<Uint8Array>,
+  headers: Headers,
+  limit: CallLimit,
+  wait: Wait | undefined,
+): Promise<Uint8Array> {
+  // Deno removes both headers from a response that it decompresses.
+  const isPlain = headers.has("content-length") && !headers.has("content-encoding");
+  const reader = body.getReader();
+  const cancel = () => void reader.cancel().catch(() => {});
+  limit.signal.addEventListener("abort", cancel);
+  const parts: Uint8Array[] = [];
+  for (let bytes = 0; isPlain || bytes <= decompressedMaxBytes; ) {
+    wait?.progressed();
+    const { done, value } = await reader.read();
+    if (done) return joinBytes(parts);
+    parts.push(value);
+    bytes += value.length;
+  }
+  cancel();
+  throw new ConnectError(`the response is larger than ${decompressedMaxBytes} bytes`, Code.ResourceExhausted);
 }
 
 /**
@@ -199,9 +208,6 @@ export class CallLimit {
     clearTimeout(this.#timer);
     this.#caller?.removeEventListener("abort", this.#follow);
   }
-
-  /** Aborts the call because its connection is dead. */
-  readonly silence = (): void => this.#abort.abort(new SilenceError(silenceMaxMs));
 
   readonly #follow = (): void => this.#abort.abort(this.#caller?.reason);
 }
@@ -348,13 +354,14 @@ interface Receiving {
   readonly limit: CallLimit;
   /** Called when the node has rejected the token. */
   readonly rejected: () => void;
+  readonly wait: Wait | undefined;
 }
 
 /** Yields messages as they arrive. The last frame says how the call ended. */
 async function* messagesOf<O extends DescMessage>(
   schema: O,
   response: Pick<PostResponse, "headers" | "body">,
-  { trailer, limit, rejected }: Receiving,
+  { trailer, limit, rejected, wait }: Receiving,
 ): AsyncGenerator<MessageShape<O>, void> {
   const reader = readAhead(response.body)?.getReader();
   const frames = new Frames();
@@ -377,7 +384,9 @@ async function* messagesOf<O extends DescMessage>(
       const part = await reader?.read();
       if (part?.value === undefined) throw new ConnectError("the response is truncated", Code.Unavailable);
       frames.add(part.value);
-      if (frames.isIncomplete) progressListeners.get(response.headers)?.();
+      if (!frames.isIncomplete) continue;
+      wait?.progressed();
+      progressListeners.get(response.headers)?.();
     }
   } catch (error) {
     if (ConnectError.from(error).code === Code.Unauthenticated) rejected();

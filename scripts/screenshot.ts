@@ -1,5 +1,5 @@
 /**
- * `npm run screenshot`: takes the README's picture of the console, while a real cluster gets made-up orders. It needs
+ * `npm run screenshot`: takes the manual's picture of the console, while a real cluster gets made-up orders. It needs
  * Chromium, and looks best with the font Inter.
  */
 import * as fs from "node:fs";

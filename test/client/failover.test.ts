@@ -7,10 +7,11 @@
  *                                  balancer. With `listed`, it discovers the nodes. With `pings`, it doesn't use `fetch`
  *     freeze NAME..., cut NAME..., unlist NAME
  *     slow NAME S, slow-probes NAME S, slow-token S     delay the responses, or the next token
- *     trickle NAME S               the next read's response pauses four times
+ *     trickle NAME S               the response to the next read or append pauses four times
  *     dead NAME COUNT              that many connections have died silently
  *     reset NAME                   breaks the open requests
- *     quiet                        the stream's writer pauses. New tails are idle
+ *     reject-probes NAME, reject-calls NAME, break-probes NAME     a proxy answers 503, or breaks the connection
+ *     quiet, write                 the stream's writer pauses or resumes. A tail that begins in a pause isn't live
  *     stall S                      freezes the client's process
  *     wait S
  *     CALL [COUNT]                 begins one of `calls` below
@@ -95,13 +96,16 @@ async function run([first = "", ...lines]: string[], domain: string): Promise<st
       unlist: { isListed: false },
       slow: { callMs: ms },
       "slow-probes": { probeMs: ms },
+      "reject-probes": { rejects: "probes" },
+      "reject-calls": { rejects: "calls" },
+      "break-probes": { breaksProbes: true },
       trickle: { partMs: ms },
       dead: { deadConnections: number },
     }[command];
     if (change) for (const node of nodes) Object.assign(node, change);
     else if (command === "reset") for (const reset of nodes[0]?.resets ?? []) reset();
     else if (command === "slow-token") tokenMs = ms;
-    else if (command === "quiet") network.isWriting = false;
+    else if (command === "quiet" || command === "write") network.isWriting = command === "write";
     else if (command === "stall") stall(ms);
     else if (command === "wait") await pass(ms);
     else {

@@ -4,7 +4,11 @@ import { create, type DescMessage, type MessageInitShape, toBinary } from "@bufb
 import { Timeline } from "../../../src/sim/common/timeline.ts";
 import { ClusterContact, GetCallerResponseSchema } from "../../../src/wire/gen/tailrace/v1/access_pb.ts";
 import { GetServersResponseSchema, ServerState } from "../../../src/wire/gen/tailrace/v1/cluster_pb.ts";
-import { ReadResponseSchema, TailResponseSchema } from "../../../src/wire/gen/tailrace/v1/log_pb.ts";
+import {
+  AppendResponseSchema,
+  ReadResponseSchema,
+  TailResponseSchema,
+} from "../../../src/wire/gen/tailrace/v1/log_pb.ts";
 
 /** All scripts share it, because the client starts one of its timers only once in a process. */
 const timeline = new Timeline();
@@ -65,11 +69,14 @@ export class FakeNode {
   fault: "frozen" | "cut" | undefined;
   callMs = 0;
   probeMs = 0;
-  /** The pause between the four parts of the next read's response. */
+  /** The pause between the four parts of the next response. */
   partMs = 0;
   /** The next requests that get a dead connection. */
   deadConnections = 0;
   isListed = true;
+  /** A proxy rejects these requests with status 503. */
+  rejects: "probes" | "calls" | undefined;
+  breaksProbes = false;
   /** Each fails one request, if that is still open. */
   readonly resets: (() => void)[] = [];
 }
@@ -104,6 +111,8 @@ export class Network {
     const isCall = !/^(GetCaller|GetServers|WatchServers)$/.test(method);
     if (isCall) this.#log(`${method} to ${name}`);
     if (method === "GetCaller") this.probes += 1;
+    if (node.rejects === (isCall ? "calls" : "probes")) return new Response("no node", { status: 503 });
+    if (node.breaksProbes && !isCall) throw new Error("reset");
     const isDead = node.deadConnections > 0 && node.deadConnections-- > 0;
     const hangs = isDead || node.fault === "frozen" || (isCall && node.fault === "cut");
     const delayMs = roundTripMs + (isCall ? node.callMs : node.fault === "cut" ? peerWaitMs : node.probeMs);
@@ -144,10 +153,11 @@ export class Network {
     else if (method === "WatchServers") {
       for (; !signal.aborted; await after(batchIntervalMs))
         if (!node.fault) yield framed(bytesOf(GetServersResponseSchema, { servers: servers() }));
-    } else if (method === "Read") {
+    } else if (method === "Read" || method === "Append") {
+      const schema = method === "Read" ? ReadResponseSchema : AppendResponseSchema;
       const { partMs } = node;
       node.partMs = 0;
-      for (let part = 0; part < 4; part++, await after(partMs)) yield bytesOf(ReadResponseSchema, { streamId: 1n });
+      for (let part = 0; part < 4; part++, await after(partMs)) yield bytesOf(schema, { streamId: 1n });
     } else if (method === "Tail") {
       const live = this.isWriting;
       for (let ageMs = 0; !signal.aborted && !node.fault; ageMs += batchIntervalMs, await after(batchIntervalMs)) {

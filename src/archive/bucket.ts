@@ -5,9 +5,9 @@
 import { createHash } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import { AwsV4Signer } from "aws4fetch";
+import { backoffMs, pause } from "../base/backoff.ts";
 import { Semaphore } from "../base/semaphore.ts";
 import { errorMessageOf } from "../base/thrown.ts";
-import { backoffMs, pause } from "../client/common/retry.ts";
 import { systemClock } from "../host/clock.ts";
 import { codeOf } from "../host/system-errors.ts";
 import { ArchiveError } from "./archive-error.ts";

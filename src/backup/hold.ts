@@ -11,7 +11,7 @@ import { archiveFolder, type ObjectRange, rangeOfKey } from "../archive/objects.
 import { claimOwner, ownerKey, readOwner } from "../archive/owner.ts";
 import type { Store } from "../archive/store.ts";
 import { readSweepNote } from "../archive/sweep-note.ts";
-import { pause } from "../client/common/retry.ts";
+import { pause } from "../base/backoff.ts";
 import { type ArchivedLog, archivedRangesOf, ListedPieces, missingObjectsOf } from "./archived-part.ts";
 import { BackupError } from "./backup-error.ts";
 

@@ -6,9 +6,10 @@
 import { Code } from "@connectrpc/connect";
 import { verifiedPage } from "../archive/objects.ts";
 import { type Verified, verified } from "../archive/pieces.ts";
+import { backoffMs, pause } from "../base/backoff.ts";
 import { joinBytes } from "../base/bytes.ts";
 import { formatCount } from "../base/units.ts";
-import { backoffMs, defaultTriesMax, pause, whenAdmitted, whenAnswered } from "../client/common/retry.ts";
+import { defaultTriesMax, whenAdmitted, whenAnswered } from "../client/common/retry.ts";
 import { type NodeClient, toRequestError } from "../client/index.ts";
 import { systemHash } from "../host/hash.ts";
 import { readBatch } from "../log/format/batch-reader.ts";

@@ -23,6 +23,7 @@ interface Layer {
 
 const layers: readonly Layer[] = [
   { part: "base", imports: [] },
+  { part: "base/backoff.ts", imports: [], touchesWorld: true },
   { part: "model", imports: ["base"] },
   { part: "host", imports: ["model", "base"], packages: ["node:*"], touchesWorld: true },
   { part: "http", imports: ["http/http2", "model", "base"], typesOf: ["host"], packages: ["node:*"] },
@@ -229,7 +230,7 @@ const layers: readonly Layer[] = [
   },
   {
     part: "client",
-    imports: ["access", "wire", "model", "base"],
+    imports: ["access", "wire", "model", "base/backoff.ts", "base"],
     packages: ["@bufbuild/protobuf", "@connectrpc/connect"],
     touchesWorld: true,
   },
@@ -281,7 +282,7 @@ const layers: readonly Layer[] = [
   },
   {
     part: "archive",
-    imports: ["client", "log", "host", "wire", "model", "base"],
+    imports: ["log", "host", "wire", "model", "base/backoff.ts", "base"],
     packages: ["aws4fetch", "@aws-sdk/*", "@smithy/*", "node:*"],
     touchesWorld: true,
   },
@@ -310,7 +311,19 @@ const layers: readonly Layer[] = [
   },
   {
     part: "backup",
-    imports: ["offline", "offline/check", "archive", "client", "consumer", "log", "host", "wire", "model", "base"],
+    imports: [
+      "offline",
+      "offline/check",
+      "archive",
+      "client",
+      "consumer",
+      "log",
+      "host",
+      "wire",
+      "model",
+      "base/backoff.ts",
+      "base",
+    ],
     packages: ["@connectrpc/connect", "node:crypto", "node:path"],
     touchesWorld: true,
   },
@@ -572,6 +585,8 @@ describe("the test itself", () => {
     { file: "log/x.ts", from: "../host/node-disk.ts", typesOnly: false, ok: false },
     { file: "log/x.ts", from: "../stream/types.ts", typesOnly: true, ok: false },
     { file: "log/x.ts", from: "node:fs", typesOnly: false, ok: false },
+    { file: "log/x.ts", from: "../base/backoff.ts", typesOnly: false, ok: false },
+    { file: "archive/x.ts", from: "../client/common/retry.ts", typesOnly: false, ok: false },
     { file: "base/x.ts", from: "./x.test.ts", typesOnly: false, ok: false },
     { file: "cli/read/read.ts", from: "../../node.ts", typesOnly: false, ok: false },
     { file: "cli/serve/serve.ts", from: "../../node.ts", typesOnly: false, ok: true },

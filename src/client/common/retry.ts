@@ -2,6 +2,7 @@
  * Retries, backoff and timeouts.
  * @module
  */
+import { backoffMs, pause } from "../../base/backoff.ts";
 import {
   isTokenFailure,
   marksOf,
@@ -12,14 +13,7 @@ import {
   withUnknownOutcome,
 } from "./errors.ts";
 
-const firstDelayMs = 100;
-const lastDelayMs = 5_000;
-
-/** Exponential backoff with jitter (50 to 100 % of the delay), so that a node's clients don't all retry at once. */
-export function backoffMs(failedTries: number): number {
-  const maxMs = Math.min(lastDelayMs, firstDelayMs * 2 ** failedTries);
-  return Math.round(maxMs * (0.5 + Math.random() / 2));
-}
+export { backoffMs, pause, unref } from "../../base/backoff.ts";
 
 /**
  * Retries a request while it is throttled by a limit such as `client_requests_max_per_s`. The node says how long to
@@ -111,34 +105,9 @@ export function whenStarted<T>(request: () => Promise<T>, signal?: AbortSignal):
   return whenAnswered(request, signal, true);
 }
 
-/**
- * Resolves after `delayMs`, or when the signal aborts.
- * @param isIdle If true, the timer doesn't keep the process alive.
- */
-export function pause(delayMs: number, signal?: AbortSignal, isIdle = false): Promise<void> {
-  return new Promise((resolve) => {
-    const done = () => {
-      clearTimeout(timer);
-      signal?.removeEventListener("abort", done);
-      resolve();
-    };
-    const timer = setTimeout(done, Math.max(0, delayMs));
-    if (isIdle) unref(timer);
-    signal?.addEventListener("abort", done);
-    if (signal?.aborted) done();
-  });
-}
-
 /** A signal that aborts as soon as one of the two aborts. */
 export function either(optional: AbortSignal | undefined, signal: AbortSignal): AbortSignal {
   return optional ? AbortSignal.any([optional, signal]) : signal;
-}
-
-/** Lets the process exit while the timer is pending. In browsers this does nothing. */
-export function unref(timer: unknown): void {
-  // In older versions of Deno, a timer is a number.
-  if (typeof timer === "number") (globalThis as { Deno?: { unrefTimer(id: number): void } }).Deno?.unrefTimer(timer);
-  (timer as { unref?: () => void }).unref?.();
 }
 
 /** After this time without a frame, the connection counts as dead. Nodes send a frame at least every 5 s. */

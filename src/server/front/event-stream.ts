@@ -7,7 +7,7 @@ import type { ConnectError } from "@connectrpc/connect";
 import type { ResponseHeaders } from "../../http/exchange.ts";
 import { logService } from "../service/operations/log-service.ts";
 import type { TailQuery } from "../service/operations/requests.ts";
-import type { TailFrame } from "../service/operations/tail.ts";
+import type { TailFrame } from "../service/operations/tail-frames.ts";
 import type { Outcome } from "../service/pipeline.ts";
 import type { FrontContext, HttpCall } from "./context.ts";
 import { type Chunks, writeChunks } from "./frame-writing.ts";

@@ -11,7 +11,7 @@ import { jsonType, mediaTypeOf } from "../../../model/content-type.ts";
 import type { BatchSlice } from "../../../stream/types.ts";
 import { durableStreams, readerOutdated } from "../../service/operations/durable-streams.ts";
 import { maxBytesOf, type TailQuery } from "../../service/operations/requests.ts";
-import type { TailFrame } from "../../service/operations/tail.ts";
+import type { TailFrame } from "../../service/operations/tail-frames.ts";
 import type { Outcome } from "../../service/pipeline.ts";
 import { noStore } from "../caching.ts";
 import type { FrontContext, HttpCall } from "../context.ts";

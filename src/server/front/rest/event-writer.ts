@@ -8,7 +8,7 @@ import { StepMeter, sharedWork } from "../../../base/steps.ts";
 import type { BatchSlice } from "../../../stream/types.ts";
 import type { ValueForm } from "../../../wire/record-json.ts";
 import { encodedOnce } from "../../service/feeds.ts";
-import type { BatchesFrame, TailFrame, TailHeartbeat } from "../../service/operations/tail.ts";
+import type { BatchesFrame, TailFrame, TailHeartbeat } from "../../service/operations/tail-frames.ts";
 import { type Chunks, chunksOf, collected } from "../frame-writing.ts";
 import { formatPosition, type ReaderPosition, shortDigest } from "./event-ids.ts";
 import { recordMembers } from "./record-json.ts";

@@ -14,7 +14,7 @@ import { TailRequestSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import { openCluster } from "../../service/context.ts";
 import { noDigest } from "../../service/history.ts";
 import { type TailedStream, tailQuery } from "../../service/operations/requests.ts";
-import type { TailFrame } from "../../service/operations/tail.ts";
+import type { TailFrame } from "../../service/operations/tail-frames.ts";
 import type { Outcome } from "../../service/pipeline.ts";
 import { noStore } from "../caching.ts";
 import type { FrontContext, HttpCall } from "../context.ts";

@@ -30,7 +30,7 @@ import { logService } from "../../service/operations/log-service.ts";
 import { type AppendCommand, appendCommand, readQuery, tailQuery } from "../../service/operations/requests.ts";
 import { appendResponseBytes, readResponseParts, tailResponseParts } from "../../service/operations/responses.ts";
 import { streamService } from "../../service/operations/streams.ts";
-import type { TailFrame } from "../../service/operations/tail.ts";
+import type { TailFrame } from "../../service/operations/tail-frames.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import { writeChunks } from "../frame-writing.ts";
 import { decodeInTurns } from "../in-turns.ts";

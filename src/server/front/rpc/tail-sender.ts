@@ -15,7 +15,7 @@ import { asText, isWebText, textTypeOf } from "../../../protocol/grpc-web-text.t
 import { TailResponseSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import type { ResponseForm } from "../../service/operations/requests.ts";
 import { type Encoding, statusResponse, tailResponseParts } from "../../service/operations/responses.ts";
-import type { TailCommand, TailFrame } from "../../service/operations/tail.ts";
+import type { TailCommand, TailFrame } from "../../service/operations/tail-frames.ts";
 import type { HttpCall } from "../context.ts";
 import { writeChunks } from "../frame-writing.ts";
 import { encodeInTurns, sharedEncoding } from "../in-turns.ts";

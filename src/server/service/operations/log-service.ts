@@ -18,8 +18,8 @@ import type { ReadOutput } from "./read.ts";
 import { read } from "./read.ts";
 import type { AppendCommand, ReadQuery } from "./requests.ts";
 import { fenceToken } from "./requests.ts";
-import type { TailCommand } from "./tail.ts";
 import { tail } from "./tail.ts";
+import type { TailCommand } from "./tail-frames.ts";
 
 const { method } = LogService;
 

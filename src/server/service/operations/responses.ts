@@ -21,7 +21,7 @@ import { fromPosition } from "../../../wire/position.ts";
 import { fromMicros } from "../../../wire/timestamp.ts";
 import type { ReadOutput } from "./read.ts";
 import type { ResponseForm } from "./requests.ts";
-import type { BatchesFrame, TailFrame } from "./tail.ts";
+import type { BatchesFrame, TailFrame } from "./tail-frames.ts";
 
 /** How a response is encoded. JSON needs decoded records; protobuf takes the stored bytes. */
 export type Encoding = "json" | "protobuf";

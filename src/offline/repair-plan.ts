@@ -37,6 +37,14 @@ export type RepairKind = "in place" | "new disk" | "new cluster";
  */
 export type LogOutcome = "kept" | "refilled" | "resumed" | "quarantined";
 
+/**
+ * - `kept`: the catalogue's log stays, and is planned like any other log. Peers refill the batches that it loses.
+ * - `rebuilt`: a new catalogue is written from the remains of the old one, and from the streams' logs.
+ * - `rebuilt for a new cluster`: the new catalogue also drops the cluster's id and the placements.
+ * - `needs peers`: the repair fails, because the running node must first copy the catalogue from the other voters.
+ */
+type CatalogueOutcome = "kept" | "rebuilt" | "rebuilt for a new cluster" | "needs peers";
+
 /** The plan for one log. */
 export interface LogPlan {
   readonly log: CheckedLog;
@@ -81,7 +89,7 @@ interface FolderFiles {
   readonly hadPeers: boolean;
   /** The disk ids that the folder had before earlier repairs. */
   readonly disks: readonly Uint8Array[];
-  /** The streams whose only copy they have shortened, and that the cluster has yet to resume. */
+  /** The streams whose only copy an earlier repair has shortened, and that the cluster has yet to resume. */
   readonly waiting: ReadonlySet<number>;
 }
 
@@ -101,8 +109,20 @@ interface FolderPlan extends Pick<FolderFiles, "waiting" | "members" | "repairCo
   readonly takesOver: boolean;
   /** The catalogue has other voters after the repair. */
   readonly hasPeers: boolean;
-  /** Without such voters: the observers, which may have whatever this folder loses. The node asks them at its start. */
+  /** The observers of a sole voter. They may have the batches that this folder loses, so the node asks them at its start. */
   readonly observers: readonly string[];
+}
+
+/** A folder's logs, compared with its catalogue. */
+interface Inventory {
+  /** The catalogue's log. */
+  readonly meta: CheckedLog | undefined;
+  /** The catalogue's log or the journal is corrupt. */
+  readonly isCatalogueCorrupt: boolean;
+  /** All logs except those of deleted streams. */
+  readonly living: readonly CheckedLog[];
+  /** The id of the newest living log with each name. */
+  readonly newestOf: ReadonlyMap<string | undefined, number>;
 }
 
 export interface RepairPlan extends FolderPlan {
@@ -134,40 +154,27 @@ export interface RepairRequest {
  */
 export function planRepair(checked: CheckedFolder, request: RepairRequest, files: FolderFiles): RepairPlan {
   const folder = planFolder(checked, request, files);
-  const { id, journal, names, misplaced } = checked;
-  const { deleted, catalogue: listed } = names;
-  const meta = checked.logs.find(({ known }) => known.group === metaGroup);
-  const isCatalogueCorrupt = journal?.isCorrupt === true || (meta !== undefined && isCorruptLog(meta));
-  // A stream's id is the index of the catalogue batch that created it. If that batch is intact but the catalogue
-  // doesn't list the stream, the stream was deleted, even if the journal lost its own record of the deletion.
-  const isDeleted = (group: number) => deleted.has(group) || (!listed.has(group) && group < (meta?.end?.index ?? 0));
-  const living = checked.logs.filter(({ known }) => !isDeleted(known.group));
-  const newestOf = new Map(living.map(({ known: { group } }) => [names.of(group), group]));
-  // If the catalogue is corrupt, two kinds of log are orphans: a nameless log, which a rebuilt catalogue can't list,
-  // and the older of two logs with the same name, because its stream was deleted.
-  const isNamed = (group: number) => names.of(group) !== undefined && newestOf.get(names.of(group)) === group;
-  const isOrphan = (group: number) => isCatalogueCorrupt && group !== metaGroup && !isNamed(group);
-  const all = checked.logs.map((log) => planLog(folder, log, isOrphan(log.known.group)));
-  const kept = new Set(all.filter(({ end }) => end !== undefined).map(({ log }) => log.known.group));
+  const inventory = inventoryOf(checked);
+  const { meta, living, newestOf } = inventory;
+  const logs = checked.logs.map((log) => planLog(folder, log, isOrphan(checked, inventory, log)));
+  const kept = new Set(logs.filter(({ end }) => end !== undefined).map(({ log }) => log.known.group));
   const emptied = emptiedStreams(folder, kept, newestOf);
+  const plan = { ...folder, misplaced: checked.misplaced, correctsId: checked.id.finding !== undefined, emptied };
+  const streamLogs = logs.filter(({ log }) => log !== meta);
 
-  const metaPlan = all.find(({ log }) => log === meta);
-  const losesChanges = isCatalogueCorrupt && (metaPlan?.end === undefined || metaPlan.lost !== undefined);
-  if (folder.hasPeers && folder.kind === "in place") {
-    // A lost log can be replaced by a new replica only if the catalogue has caught up with its stream's creation.
-    const isUnknown = ({ known: { group }, end }: CheckedLog) => end === undefined && !listed.has(group);
-    if (losesChanges || living.some(isUnknown)) throw repairedByOthers(checked);
+  switch (catalogueOutcome(folder, inventory, logs)) {
+    case "kept":
+      return { ...plan, logs, catalogue: undefined, bare: [] };
+    case "rebuilt":
+      return { ...plan, logs: streamLogs, catalogue: newCatalogue(folder, meta, kept, emptied), bare: [] };
+    case "rebuilt for a new cluster": {
+      const catalogue = forNewCluster(newCatalogue(folder, meta, kept, emptied));
+      const bare = living.filter((log) => isBare(log, checked.journal)).map(({ known }) => known.group);
+      return { ...plan, logs: streamLogs, catalogue, bare };
+    }
+    case "needs peers":
+      throw repairedByOthers(checked);
   }
-  const plan = { ...folder, misplaced, correctsId: id.finding !== undefined, emptied };
-  const hasUnlisted = isCatalogueCorrupt && [...kept].some((group) => group !== metaGroup && !listed.has(group));
-  // Only a lost journal or `--alone` gives a folder without peers a new disk. Lost frames may have had the last changes
-  // of the catalogue, such as the revocation of a token.
-  if (folder.hasPeers || (folder.kind === "in place" && !losesChanges && !hasUnlisted))
-    return { ...plan, logs: all, catalogue: undefined, bare: [] };
-  const [logs, catalogue] = [all.filter((one) => one !== metaPlan), newCatalogue(folder, meta, kept, emptied)];
-  if (folder.kind !== "new cluster") return { ...plan, logs, catalogue, bare: [] };
-  const bare = living.filter((log) => isBare(log, journal)).map(({ known }) => known.group);
-  return { ...plan, logs, catalogue: forNewCluster(catalogue), bare };
 }
 
 function planFolder(checked: CheckedFolder, request: RepairRequest, files: FolderFiles): FolderPlan {
@@ -196,6 +203,56 @@ function planFolder(checked: CheckedFolder, request: RepairRequest, files: Folde
   const listed = isKnown && !members?.rebuilt ? (names.facts.chosen.observers ?? []) : [];
   const observers = [...new Set([...listed, ...(members?.observers ?? [])])].filter((node) => node !== id.id?.nodeId);
   return { ...plan, kind, hasPeers: false, observers };
+}
+
+function inventoryOf({ journal, logs, names }: CheckedFolder): Inventory {
+  const meta = logs.find(({ known }) => known.group === metaGroup);
+  // A stream's id is the index of the catalogue batch that created it. If that batch is intact but the catalogue
+  // doesn't list the stream, the stream was deleted, even if the journal lost its own record of the deletion.
+  const isDeleted = (group: number) =>
+    names.deleted.has(group) || (!names.catalogue.has(group) && group < (meta?.end?.index ?? 0));
+  const living = logs.filter(({ known }) => !isDeleted(known.group));
+  return {
+    meta,
+    isCatalogueCorrupt: journal?.isCorrupt === true || (meta !== undefined && isCorruptLog(meta)),
+    living,
+    newestOf: new Map(living.map(({ known: { group } }) => [names.of(group), group])),
+  };
+}
+
+/**
+ * If the catalogue is corrupt, two kinds of log are orphans: a nameless log, which a rebuilt catalogue can't list, and
+ * the older of two logs with the same name, because its stream was deleted.
+ */
+function isOrphan({ names }: CheckedFolder, inventory: Inventory, { known: { group } }: CheckedLog): boolean {
+  if (!inventory.isCatalogueCorrupt || group === metaGroup) return false;
+  const name = names.of(group);
+  return name === undefined || inventory.newestOf.get(name) !== group;
+}
+
+function catalogueOutcome(folder: FolderPlan, inventory: Inventory, logs: readonly LogPlan[]): CatalogueOutcome {
+  switch (folder.kind) {
+    case "new cluster":
+      return "rebuilt for a new cluster";
+    case "new disk":
+      // Without peers, only a lost journal causes a new disk. Its frames may have held the catalogue's last changes,
+      // such as the revocation of a token.
+      return folder.hasPeers ? "kept" : "rebuilt";
+    case "in place": {
+      const listed = folder.checked.names.catalogue;
+      const metaPlan = logs.find(({ log }) => log === inventory.meta);
+      const losesChanges = inventory.isCatalogueCorrupt && (metaPlan?.end === undefined || metaPlan.lost !== undefined);
+      if (folder.hasPeers) {
+        // A lost log can be replaced by a new replica only if the catalogue has caught up with its stream's creation.
+        const losesUnlisted = inventory.living.some(({ known, end }) => end === undefined && !listed.has(known.group));
+        return losesChanges || losesUnlisted ? "needs peers" : "kept";
+      }
+      const keepsUnlisted = logs.some(
+        ({ log, end }) => log !== inventory.meta && end !== undefined && !listed.has(log.known.group),
+      );
+      return losesChanges || (inventory.isCatalogueCorrupt && keepsUnlisted) ? "rebuilt" : "kept";
+    }
+  }
 }
 
 /**
@@ -382,7 +439,7 @@ function outcomeOf(folder: FolderPlan, group: number, isCut: boolean): LogOutcom
   if (group === metaGroup) return isCut ? "refilled" : "kept";
   // A lost frame doesn't say which logs it extended.
   if (!isCut && !checked.journal?.isCorrupt && !(takesOver && resumesInCluster(folder))) return "kept";
-  // Such a log has no vote, but the consent to its earlier repair still counts.
+  // A log that waits to be resumed has no vote, but the consent to its earlier repair still counts.
   if (waiting.has(group)) return "resumed";
   const state = checked.journal?.groups.get(group)?.state;
   const disks = [...(checked.id.id ? [checked.id.id.diskId] : []), ...formerDisks];

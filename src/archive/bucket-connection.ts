@@ -18,8 +18,8 @@ import { lookupToConnect } from "../host/name-lookup.ts";
 import { codeOf } from "../host/system-errors.ts";
 import { ArchiveError } from "./archive-error.ts";
 import { variableIn } from "./bucket-address.ts";
+import { takeTurn, turnBytes } from "./pacing.ts";
 import type { StoreLimits } from "./store-limits.ts";
-import { takeTurn, turnBytes } from "./turns.ts";
 import { tooLarge } from "./unreadable-error.ts";
 
 export interface BucketResponse {

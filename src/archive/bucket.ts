@@ -15,9 +15,9 @@ import { type BucketAddress, bucketAddress, escaped } from "./bucket-address.ts"
 import { BucketConnection, type BucketResponse } from "./bucket-connection.ts";
 import { CredentialCache, type Credentials, keyPairIn } from "./credentials.ts";
 import { findSource } from "./credentials-source.ts";
+import { takeTurn, turnBytes } from "./pacing.ts";
 import { joinPages, type Listed, type OpenStore, pageObjectsMax, type StoreOptions, thenRetry } from "./store.ts";
 import { defaultLimits, type StoreLimits } from "./store-limits.ts";
-import { takeTurn, turnBytes } from "./turns.ts";
 import { coldCode, coldHint, UnreadableError } from "./unreadable-error.ts";
 
 /** Each day and each secret has its own signing key. */

@@ -1,4 +1,4 @@
-import { turnEndQueue } from "./turn-end.ts";
+import { turnEndQueue } from "./iteration-end.ts";
 
 /** The only source of time and timers for the rest of the code. */
 export interface Clock {

@@ -40,7 +40,7 @@ import { startRealNode } from "./support/real-node.ts";
 const options = { timeout: 120_000 };
 const folder = temporaryFolder();
 const reader = "test/protocols/support/history-reader.ts";
-const counter = "test/protocols/support/compression-turns.ts";
+const counter = "test/protocols/support/compression-iterations.ts";
 const gzip = { "accept-encoding": "gzip" };
 const json = { "content-type": "application/json" };
 /** Two reads' worth. */

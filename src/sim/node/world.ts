@@ -10,7 +10,7 @@ import { createRequire } from "node:module";
 import { crc32 } from "node:zlib";
 import { assert } from "../../base/assert.ts";
 import type { EventLoop, Timer } from "../../host/clock.ts";
-import { turnEndQueue } from "../../host/turn-end.ts";
+import { turnEndQueue } from "../../host/iteration-end.ts";
 import { SimRandom } from "../common/random.ts";
 import { Timeline } from "../common/timeline.ts";
 import type { Tally } from "../storage/disk.ts";

@@ -16,8 +16,8 @@ import {
   type Problem,
 } from "../../../archive/live/node-archive.ts";
 import type { Standing } from "../../../archive/live/ownership.ts";
+import { takeTurn } from "../../../archive/pacing.ts";
 import type { OpenStore } from "../../../archive/store.ts";
-import { takeTurn } from "../../../archive/turns.ts";
 import { present } from "../../../base/assert.ts";
 import type { Fault } from "../../../base/fault.ts";
 import { shared } from "../../../base/shared-run.ts";

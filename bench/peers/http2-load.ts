@@ -120,7 +120,7 @@ class Connection implements Http2Load {
     return open < this.#concurrentMax && body.length <= this.#sendableBytes;
   }
 
-  /** Writes all frames of one event loop turn at once. */
+  /** Writes all frames of one event loop iteration at once. */
   #send(bytes: Uint8Array): void {
     if (this.#unsent.length === 0) {
       queueMicrotask(() => {

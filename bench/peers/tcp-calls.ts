@@ -64,7 +64,7 @@ export async function tcpCalls(port: number, protocol: Protocol): Promise<TcpCal
         return;
       }
       calls.push({ resolve, reject });
-      // All requests of one event loop turn go out in one write.
+      // All requests of one event loop iteration go out in one write.
       if (unsent.length === 0) {
         queueMicrotask(() => {
           const written = Buffer.concat(unsent);

@@ -18,7 +18,7 @@ import { lookupToConnect } from "../host/name-lookup.ts";
 import { codeOf } from "../host/system-errors.ts";
 import { ArchiveError } from "./archive-error.ts";
 import { variableIn } from "./bucket-address.ts";
-import { takeTurn, turnBytes } from "./pacing.ts";
+import { awaitOwnIteration, sliceBytes } from "./pacing.ts";
 import type { StoreLimits } from "./store-limits.ts";
 import { tooLarge } from "./unreadable-error.ts";
 
@@ -130,7 +130,7 @@ export class BucketConnection {
   }
 }
 
-/** Undefined if the body is too large. A body of known length is copied as it arrives, so no turn copies all of it. */
+/** Undefined if the body is too large. A body of known length is copied as it arrives, never in one long step. */
 function bodyOf(
   response: http.IncomingMessage,
   { isHead, maxBytes }: { isHead: boolean; maxBytes: number },
@@ -140,7 +140,7 @@ function bodyOf(
   const whole = declaredBytes > 0 ? borrowBytes(declaredBytes) : undefined;
   const chunks: Uint8Array[] = [];
   let bytes = 0;
-  let pauseAtBytes = turnBytes;
+  let pauseAtBytes = sliceBytes;
   return new Promise((resolve, reject) => {
     response.on("data", (chunk: Uint8Array) => {
       bytes += chunk.length;
@@ -148,11 +148,11 @@ function bodyOf(
       else if (whole) whole.set(chunk, bytes - chunk.length);
       else chunks.push(chunk);
       if (bytes < pauseAtBytes) return;
-      // A runtime would read megabytes from each socket in one turn.
-      pauseAtBytes = bytes + turnBytes;
-      discarded(copiesPerChunk * turnBytes);
+      // A runtime would read megabytes from each socket in one iteration.
+      pauseAtBytes = bytes + sliceBytes;
+      discarded(copiesPerChunk * sliceBytes);
       response.pause();
-      void takeTurn(systemClock).then(() => response.resume());
+      void awaitOwnIteration(systemClock).then(() => response.resume());
     });
     response.on("end", () => {
       // The rest of `whole` may hold old data.

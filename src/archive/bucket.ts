@@ -15,7 +15,7 @@ import { type BucketAddress, bucketAddress, escaped } from "./bucket-address.ts"
 import { BucketConnection, type BucketResponse } from "./bucket-connection.ts";
 import { CredentialCache, type Credentials, keyPairIn } from "./credentials.ts";
 import { findSource } from "./credentials-source.ts";
-import { takeTurn, turnBytes } from "./pacing.ts";
+import { awaitOwnIteration, sliceBytes } from "./pacing.ts";
 import { joinPages, type Listed, type OpenStore, pageObjectsMax, type StoreOptions, thenRetry } from "./store.ts";
 import { defaultLimits, type StoreLimits } from "./store-limits.ts";
 import { coldCode, coldHint, UnreadableError } from "./unreadable-error.ts";
@@ -163,10 +163,10 @@ export class Bucket implements OpenStore {
     const [sha256, md5] = [createHash("sha256"), createHash("md5")];
     await this.#hashing.acquire();
     try {
-      for (let at = 0; at < body.length; at += turnBytes) {
-        if (body.length > turnBytes) await takeTurn(systemClock);
+      for (let at = 0; at < body.length; at += sliceBytes) {
+        if (body.length > sliceBytes) await awaitOwnIteration(systemClock);
         this.#closing.signal.throwIfAborted();
-        for (const hash of [sha256, md5]) hash.update(body.subarray(at, at + turnBytes));
+        for (const hash of [sha256, md5]) hash.update(body.subarray(at, at + sliceBytes));
       }
     } finally {
       this.#hashing.release();

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { setImmediate as nextTurn } from "node:timers/promises";
+import { setImmediate as nextIteration } from "node:timers/promises";
 import { ArchiveError } from "./archive-error.ts";
 import { CredentialCache, keyPairIn } from "./credentials.ts";
 
@@ -20,7 +20,7 @@ function scene(lifetimeMs: number | undefined) {
   const keyAt = async (minute: number) => {
     state.nowMs = minute * minuteMs;
     const { accessKeyId } = await cache.get();
-    await nextTurn();
+    await nextIteration();
     return accessKeyId;
   };
   return { state, cache, keyAt };

@@ -14,7 +14,7 @@ export interface StoreLimits {
   readonly retryingMaxMs: number;
   /** The largest object or response that is read into memory. */
   readonly responseMaxBytes: number;
-  /** How many calls to a folder may wait for their turn. */
+  /** How many calls to a folder may be queued. */
   readonly waitingCallsMax: number;
 }
 

@@ -1,6 +1,6 @@
-/** A queue in which parties take turns. The items of one party leave in order of arrival. */
+/** A queue that serves its parties round robin. The items of one party leave in order of arrival. */
 export class FairQueue<T> {
-  /** The first party has the next turn. */
+  /** The first party is served next. */
   readonly #parties = new Map<string | number, T[]>();
 
   push(party: string | number, item: T): void {

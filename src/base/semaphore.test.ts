@@ -20,7 +20,7 @@ test("admits a limited number of callers at once, and the others in order of arr
   await slots.acquire();
 });
 
-test("parties take turns", async () => {
+test("parties are served round robin", async () => {
   const slots = new Semaphore(0);
   const got: string[] = [];
   const all = [..."aaab"].map((party) => slots.acquire(party).then(() => got.push(party)));

@@ -1,6 +1,6 @@
 import { FairQueue } from "./fair-queue.ts";
 
-/** A counting semaphore. Parties take turns, and the waiters of one party are served in order of arrival. */
+/** A counting semaphore. Parties are served round robin, and the waiters of one party in order of arrival. */
 export class Semaphore {
   #free: number;
   readonly #waiting = new FairQueue<() => void>();

@@ -83,8 +83,8 @@ export class Tailrace extends PageClient {
         for (const decoding of records.recordsOf(part, signal, onDone)) {
           const record = decoding instanceof Promise ? await decoding : decoding;
           if (record !== undefined) yield { ...record, stream };
-          const turn = committer?.turn();
-          if (turn) await turn;
+          const resting = committer?.rest();
+          if (resting) await resting;
         }
         if (part.closeReason && !signal.aborted) await options.onClose?.(stream, part.closeReason);
       }

@@ -113,7 +113,7 @@ export class Delays {
     const { pages } = this.#options;
     const free = this.#openMax - group.open.length;
     const newDueMs = this.#facts.dues?.[group.nextOffset - this.#facts.startOffset];
-    // The two sides take turns for an odd place, which may be the only one.
+    // New and delayed records alternate in getting an odd place, which may be the only one.
     const room = newDueMs === 0 ? Math.floor((free + (group.lastLeaseId % 2)) / 2) : free;
     const backlogs = new Map(group.backlogs.map(({ key, offset }) => [key, offset]));
     const taken: DelayedRecord[] = [];

@@ -113,17 +113,17 @@ describe("a keyed log", () => {
     const large = "x".repeat(16_000);
     await put(log, "a", large);
     for (const change of [() => put(log, "a", large), () => log.transact((values) => values.get("a"))]) {
-      let inTurn = 0;
+      let inIteration = 0;
       let most = 0;
       const decided = async () => {
         await change();
-        if (inTurn === 0) {
+        if (inIteration === 0) {
           setImmediate(() => {
-            inTurn = 0;
+            inIteration = 0;
           });
         }
-        inTurn++;
-        most = Math.max(most, inTurn);
+        inIteration++;
+        most = Math.max(most, inIteration);
       };
       await Promise.all(Array.from({ length: 200 }, decided));
       assert.ok(most <= 20, `${most} without a pause`);

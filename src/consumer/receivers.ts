@@ -12,7 +12,7 @@ import type { CatalogueEvent } from "../catalogue/catalogue.ts";
  * Limit on a group's concurrent lease requests. With a higher limit, most workers would read records that are then
  * leased to other workers.
  */
-const turnsMax = 8;
+const leasingMax = 8;
 /** Limit on the idle groups that are remembered. */
 const idleGroupsMax = 1_000;
 
@@ -60,7 +60,7 @@ export class ConsumerGroupReceivers {
   waiting = 0;
   /** Records that this node is moving to the dead-letter stream. Maps each offset to the id of its latest lease. */
   readonly moving = new Map<number, bigint>();
-  readonly turns = new Semaphore(turnsMax);
+  readonly leasing = new Semaphore(leasingMax);
   readonly #watch = new Semaphore(1);
 
   /** Where to read the records for the next lease request. */
@@ -70,9 +70,9 @@ export class ConsumerGroupReceivers {
 
   /** Waits to become the watching worker. Resolves with false if `end` resolves first. */
   async watch(end: Promise<void>): Promise<boolean> {
-    const turn = this.#watch.acquire();
-    const isMine = await Promise.race([turn.then(() => true), end.then(() => false)]);
-    if (!isMine) void turn.then(() => this.#watch.release());
+    const acquired = this.#watch.acquire();
+    const isMine = await Promise.race([acquired.then(() => true), end.then(() => false)]);
+    if (!isMine) void acquired.then(() => this.#watch.release());
     return isMine;
   }
 

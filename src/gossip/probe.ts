@@ -35,7 +35,7 @@ export function advanceProbe(g: Gossip): void {
  * member is first probed in the next round (SWIM 4.3).
  */
 export function scheduleProbe(g: Gossip, id: NodeId): void {
-  // Departed members are normally skipped when their turn comes. Prune them here, so that churn can't grow the list.
+  // Departed members are normally skipped when they are next in line. Prune them here, so that churn can't grow the list.
   if (g.probeOrder.length > 2 * g.view.size) g.probeOrder = g.probeOrder.filter((other) => g.view.members.has(other));
   const position = Math.floor(g.random() * g.view.size);
   if (position <= g.probeOrder.length && !g.probeOrder.includes(id)) g.probeOrder.splice(position, 0, id);

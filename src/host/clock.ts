@@ -1,4 +1,4 @@
-import { turnEndQueue } from "./iteration-end.ts";
+import { iterationEndQueue } from "./iteration-end.ts";
 
 /** The only source of time and timers for the rest of the code. */
 export interface Clock {
@@ -10,15 +10,15 @@ export interface Clock {
   after(delayMs: number, wake: () => void): Timer;
 }
 
-/** A clock, and the turns of the event loop that runs its timers. */
+/** A clock, and the iterations of the event loop that runs its timers. */
 export interface EventLoop extends Clock {
   /** Calls `work` after the pending I/O was handled. */
-  nextTurn(work: () => void): void;
+  nextIteration(work: () => void): void;
   /**
-   * Calls `work` at the end of this turn. Unlike with `nextTurn`, work that is added at that time runs in the same turn.
-   * So one layer can collect the messages of a turn, and the next one still writes them at once.
+   * Calls `work` at the end of this iteration. Unlike with `nextIteration`, work that is added at that time runs in
+   * the same iteration. So one layer can collect an iteration's messages, and the layer below still writes them at once.
    */
-  atTurnEnd(work: () => void): void;
+  atIterationEnd(work: () => void): void;
 }
 
 export interface Timer {
@@ -26,7 +26,7 @@ export interface Timer {
   cancel(): void;
 }
 
-const nextTurn = (work: () => void) => void setImmediate(work);
+const nextIteration = (work: () => void) => void setImmediate(work);
 
 /** The machine's clock. Its wall time has millisecond precision. */
 export const systemClock: EventLoop = {
@@ -38,8 +38,8 @@ export const systemClock: EventLoop = {
     timer.unref();
     return { cancel: () => clearTimeout(timer) };
   },
-  nextTurn,
-  atTurnEnd: turnEndQueue(nextTurn),
+  nextIteration,
+  atIterationEnd: iterationEndQueue(nextIteration),
 };
 
 /**

@@ -1,5 +1,5 @@
-/** Creates `EventLoop.atTurnEnd` for one event loop. */
-export function turnEndQueue(nextTurn: (work: () => void) => void): (work: () => void) => void {
+/** Creates `EventLoop.atIterationEnd` for one event loop. */
+export function iterationEndQueue(nextIteration: (work: () => void) => void): (work: () => void) => void {
   let due: (() => void)[] = [];
   const runDue = () => {
     let begun = 0;
@@ -7,10 +7,10 @@ export function turnEndQueue(nextTurn: (work: () => void) => void): (work: () =>
       while (begun < due.length) due[begun++]?.();
     } finally {
       due = due.slice(begun);
-      if (due.length > 0) nextTurn(runDue);
+      if (due.length > 0) nextIteration(runDue);
     }
   };
   return (work) => {
-    if (due.push(work) === 1) nextTurn(runDue);
+    if (due.push(work) === 1) nextIteration(runDue);
   };
 }

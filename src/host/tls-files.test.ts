@@ -257,7 +257,7 @@ describe("files that change", () => {
   }
 
   test("the old pair stays in use until the new one is complete", async () => {
-    const { files, reported, paths, next, readAgain } = await open("in-turn");
+    const { files, reported, paths, next, readAgain } = await open("one-by-one");
     const changes: string[][] = [];
     files.onChange((changed) => changes.push([...changed]));
     fs.writeFileSync(paths.cert, next.certificate);

@@ -38,7 +38,7 @@ export async function dismiss(connections: ReadonlySet<Connection>, options: Dis
   while (!(await settlesWithin(clock, closed, checkIntervalMs))) {
     // After a stall, timers run before the requests that arrived meanwhile are read.
     const nowMs = clock.monotonicMs();
-    await new Promise<void>((resolve) => clock.nextTurn(resolve));
+    await new Promise<void>((resolve) => clock.nextIteration(resolve));
     const isOver = nowMs >= endMs;
     // A pool turns to its idle connections once its busy ones have been closed.
     const busyPools = new Set(

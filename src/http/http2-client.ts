@@ -104,7 +104,7 @@ export interface ClientRequest {
   write(chunk: Uint8Array): boolean;
   /** Ends the body. */
   end(): void;
-  /** Writes the buffered part of the request now, instead of at the end of this turn of the event loop. */
+  /** Writes the buffered part of the request now, instead of at the end of this iteration of the event loop. */
   flush(): void;
   /** Reports that `bytes` of the response were processed, so the server may send that many more. */
   consumed(bytes: number): void;

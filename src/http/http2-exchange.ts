@@ -26,7 +26,7 @@ const encoded = new WeakMap<ResponseHeaders, HeaderBlock>();
 export interface Http2ExchangeOptions extends ExchangeOptions {
   readonly connection: ServerConnection;
   readonly remoteAddress: string;
-  /** Called when there may be something to write. One write per turn of the event loop is enough. */
+  /** Called when there may be something to write. One write per iteration of the event loop is enough. */
   readonly flush: () => void;
 }
 

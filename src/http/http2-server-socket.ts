@@ -19,8 +19,8 @@ import type { RequestPace } from "./request-pace.ts";
 const coalescedMax = 64;
 /** Maximum number of unanswered pings. A ping may be queued behind megabytes that a slow client has yet to read. */
 const silentPingsMax = 3;
-/** A call that is opened and reset costs about 15 µs, so a flooding connection takes half a millisecond of each turn. */
-const overheadPerTurnMax = 32;
+/** Opening and resetting a call costs about 15 µs, so a flooding connection takes half a millisecond per iteration. */
+const overheadPerIterationMax = 32;
 /** Delay before pinging a client that has half-closed the connection. */
 const endedCheckMs = 1_000;
 /** The most output of a blocked connection: one block of frames in the socket, and one that waits for it. */
@@ -65,7 +65,7 @@ export class Http2ServerSocket implements ServerEvents {
       clock: options.clock,
       coalescedMax,
       silentPingsMax,
-      overheadPerTurnMax,
+      overheadPerIterationMax,
       onReceived: () => {
         waitingHeads.count(socket, socket.destroyed ? 0 : this.#connection.partialHeadersBytes);
         this.#serve();

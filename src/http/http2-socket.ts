@@ -1,6 +1,6 @@
 /**
  * Connects an HTTP/2 connection to its socket, on either side: passes on received bytes, and writes the output once in
- * each turn of the event loop.
+ * each iteration of the event loop.
  * @module
  */
 import type * as net from "node:net";
@@ -23,10 +23,10 @@ export interface Http2SocketOptions {
   /** Maximum number of consecutive pings during which the other side neither sends nor reads anything. */
   readonly silentPingsMax: number;
   /**
-   * Maximum number of frames that bring no call forward, such as resets and pings, in one turn of the event loop. The
-   * rest waits for the next turn, so a flood of them delays only its own connection. Default: no limit.
+   * Maximum number of frames that bring no call forward, such as resets and pings, in one iteration of the event loop. The
+   * rest waits for the next iteration, so a flood of them delays only its own connection. Default: no limit.
    */
-  readonly overheadPerTurnMax?: number;
+  readonly overheadPerIterationMax?: number;
   /** Called after received data was processed. */
   readonly onReceived: () => void;
   /** Called when the socket stops accepting output, and when it accepts output again. */
@@ -110,12 +110,12 @@ export class Http2Socket {
     this.flushSoon();
   }
 
-  /** Writes the connection's output at the end of this event loop turn. Call it whenever there may be output. */
+  /** Writes the connection's output at the end of this event loop iteration. Call it whenever there may be output. */
   flushSoon(): void {
     if (++this.#unwritten >= this.#options.coalescedMax && !this.#isBusy) this.#flush();
     if (this.#isFlushDue) return;
     this.#isFlushDue = true;
-    this.#options.clock.atTurnEnd(() => {
+    this.#options.clock.atIterationEnd(() => {
       this.#isFlushDue = false;
       this.#flush();
     });
@@ -129,19 +129,19 @@ export class Http2Socket {
   /** @param bytes Undefined to continue with the connection's backlog. */
   #receive(bytes: Uint8Array | undefined): void {
     const connection = this.#connection;
-    const { overheadPerTurnMax = Number.POSITIVE_INFINITY, onReceived, onInputEnd } = this.#options;
-    // Several chunks may arrive in one turn. Write pending replies first, so that they don't accumulate and exceed
+    const { overheadPerIterationMax = Number.POSITIVE_INFINITY, onReceived, onInputEnd } = this.#options;
+    // Several chunks may arrive in one iteration. Write pending replies first, so that they don't accumulate and exceed
     // `controlFramesMax`.
     if (connection.hasReplies) this.#flush();
     this.#isBusy = true;
-    if (bytes === undefined) connection.receiveBacklog(overheadPerTurnMax);
-    else connection.receive(bytes, overheadPerTurnMax);
+    if (bytes === undefined) connection.receiveBacklog(overheadPerIterationMax);
+    else connection.receive(bytes, overheadPerIterationMax);
     this.#isBusy = false;
     onReceived();
     this.flushSoon();
     if (connection.hasBacklog) {
       this.#socket.pause();
-      this.#options.clock.nextTurn(() => this.#receive(undefined));
+      this.#options.clock.nextIteration(() => this.#receive(undefined));
     } else if (bytes === undefined) {
       this.#socket.resume();
       if (this.#hasInputEnded) onInputEnd?.();

@@ -130,12 +130,12 @@ function listenError(error: unknown, address: string, host: string, port: number
   }
 }
 
-/** A turn of the event loop that is this short leaves almost no time for a connection to arrive. */
-const shortTurnMs = 0.2;
+/** An iteration of the event loop that is this short leaves almost no time for a connection to arrive. */
+const shortIterationMs = 0.2;
 const acceptsMaxMs = 250;
 
 /**
- * Resolves at a good moment to close the servers: after a short turn of the event loop without a new connection. The
+ * Resolves at a good moment to close the servers: after a short iteration of the event loop without a new connection. The
  * kernel resets connections that wait to be accepted, and their clients may have sent requests already.
  */
 export async function afterPendingAccepts(servers: readonly net.Server[], clock: EventLoop): Promise<void> {
@@ -143,16 +143,16 @@ export async function afterPendingAccepts(servers: readonly net.Server[], clock:
   const accepted = () => {
     isBusy = true;
   };
-  const nextTurn = () => new Promise<void>((resolve) => clock.nextTurn(resolve));
+  const nextIteration = () => new Promise<void>((resolve) => clock.nextIteration(resolve));
   for (const server of servers) server.on("connection", accepted);
   const endMs = clock.monotonicMs() + acceptsMaxMs;
-  // The rest of the current turn may not poll the sockets.
-  if (isBusy) await nextTurn();
+  // The rest of the current iteration may not poll the sockets.
+  if (isBusy) await nextIteration();
   while (isBusy && clock.monotonicMs() < endMs) {
     const startMs = clock.monotonicMs();
     isBusy = false;
-    await nextTurn();
-    isBusy ||= clock.monotonicMs() - startMs > shortTurnMs;
+    await nextIteration();
+    isBusy ||= clock.monotonicMs() - startMs > shortIterationMs;
   }
   for (const server of servers) server.off("connection", accepted);
 }

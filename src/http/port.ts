@@ -314,16 +314,16 @@ export class Port {
     const isFull = this.#connections.size >= this.#settings.connectionsMax;
     const mayWait = this.#entering.length < Math.min(enteringMax, this.#settings.connectionsMax);
     if (!isFull || !mayWait || !this.#isProxy(socket.remoteAddress ?? "")) this.#enter(socket);
-    else if (this.#entering.push(socket) === 1) this.#clock.nextTurn(this.#enterNext);
+    else if (this.#entering.push(socket) === 1) this.#clock.nextIteration(this.#enterNext);
   }
 
   /**
    * A client that loses a connection may reconnect at once, and so close its next one. Such a storm must not fill the
-   * passes of the event loop.
+   * iterations of the event loop.
    */
   readonly #enterNext = (): void => {
     const socket = this.#entering.shift();
-    if (this.#entering.length > 0) this.#clock.nextTurn(this.#enterNext);
+    if (this.#entering.length > 0) this.#clock.nextIteration(this.#enterNext);
     if (this.#closed !== undefined) socket?.destroy();
     else if (socket?.destroyed === false) this.#enter(socket);
   };

@@ -57,10 +57,10 @@ export type OnTlsFailure = (reason: TlsFailure, remote: string, detail: string) 
 
 const handshakeMaxMs = 30_000;
 /**
- * Bun reads five handshake messages in each turn of the event loop. More handshakes would wait in its queue, where they
+ * Bun reads five handshake messages in each iteration of the event loop. More handshakes would wait in its queue, where they
  * time out on a busy node, and where one client's burst delays all others.
  */
-const handshakesPerTurn = 2;
+const handshakesPerIteration = 2;
 /** The first byte of a TLS handshake. No version of HTTP begins with it. */
 const handshakeByte = 0x16;
 
@@ -74,7 +74,7 @@ export class TlsFront {
   readonly #files: TlsFrontOptions["files"];
   readonly #server: tls.Server;
   readonly #loop: EventLoop;
-  readonly #turns = new Semaphore(handshakesPerTurn);
+  readonly #handshakes = new Semaphore(handshakesPerIteration);
   /** Accepted TCP sockets, by the client's address and port. */
   readonly #accepted = new Map<string, Pick<AcceptedTls, "accepted" | "ownCertificate">>();
   /** Client addresses by accepted socket: after a failed handshake, the runtimes may no longer report them. */
@@ -125,16 +125,16 @@ export class TlsFront {
 
   /**
    * Performs the handshake. The client's first bytes must still be unread.
-   * @param remote The client's address. Addresses take turns.
+   * @param remote The client's address. Addresses are served round robin.
    */
   accept(socket: net.Socket, remote: string): void {
     const address = addressOf(socket);
     this.#accepted.set(address, { accepted: socket, ownCertificate: this.#files.keys.cert });
     this.#remotes.set(socket, remote);
     socket.once("close", () => this.#accepted.delete(address));
-    void this.#turns.acquire(remote).then(() => {
-      if (socket.destroyed) return this.#turns.release();
-      this.#loop.nextTurn(() => this.#turns.release());
+    void this.#handshakes.acquire(remote).then(() => {
+      if (socket.destroyed) return this.#handshakes.release();
+      this.#loop.nextIteration(() => this.#handshakes.release());
       this.#server.emit("connection", socket);
     });
   }

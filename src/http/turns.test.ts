@@ -35,8 +35,8 @@ function newThread(clientShareMaxPercent = 25) {
   };
   const flood = (client: string, count: number, costMs: number, lane?: Lane) =>
     Promise.all(Array.from({ length: count }, () => step(client, costMs, client, lane)));
-  /** The longest time between two passes of the event loop, from now until `work` is done. */
-  const longestPassMs = async (work: Promise<unknown>) => {
+  /** The longest time between two iterations of the event loop, from now until `work` is done. */
+  const longestIterationMs = async (work: Promise<unknown>) => {
     let [isDone, longestMs] = [false, 0];
     void work.then(() => {
       isDone = true;
@@ -47,7 +47,7 @@ function newThread(clientShareMaxPercent = 25) {
     }
     return longestMs;
   };
-  return { turns, done, take, step, flood, longestPassMs, nowMs: () => nowMs };
+  return { turns, done, take, step, flood, longestIterationMs, nowMs: () => nowMs };
 }
 
 test("a modest client doesn't wait behind a greedy one, whose steps keep their order", async () => {
@@ -72,17 +72,17 @@ test("clients get equal time, whatever the number and the length of their steps"
 });
 
 test("the event loop runs after each quantum, which is longer for a sole client", async () => {
-  const { flood, step, longestPassMs } = newThread();
-  assert.equal(await longestPassMs(flood("greedy", 200, 0.5)), soleQuantumMs);
+  const { flood, step, longestIterationMs } = newThread();
+  assert.equal(await longestIterationMs(flood("greedy", 200, 0.5)), soleQuantumMs);
   await step("other", 0);
-  assert.equal(await longestPassMs(flood("greedy", 200, 0.5)), quantumMs);
+  assert.equal(await longestIterationMs(flood("greedy", 200, 0.5)), quantumMs);
 });
 
 test("a round is bounded however many clients wait, each gets its turn, and probes pass", async () => {
-  const { done, flood, take, longestPassMs } = newThread();
+  const { done, flood, take, longestIterationMs } = newThread();
   const floods = Promise.all(Array.from({ length: 200 }, (_, at) => flood(`${at}`, 20, 1)));
   assert.equal(take("0", "probes"), undefined);
-  assert.equal(await longestPassMs(floods), roundMaxMs);
+  assert.equal(await longestIterationMs(floods), roundMaxMs);
   assert.equal(new Set(done.slice(0, 500)).size, 200);
 });
 

@@ -4,8 +4,8 @@
  * - In a *round*, each client has a quantum. A client that stays within it doesn't wait. The further steps of any other
  *   client wait, in order, for the next rounds.
  * - Raft, gossip and the disk ask for no turns. The event loop serves them between any two rounds.
- * - An append needs a dozen passes of the event loop, on two nodes, and would meet a greedy client's step in each. So
- *   while other clients are active, a user that has had more than its share of the time sits out rounds.
+ * - An append needs a dozen iterations of the event loop, on two nodes, and would meet a greedy client's step in each.
+ *   So while other clients are active, a user that has had more than its share of the time sits out rounds.
  * @module
  */
 
@@ -155,7 +155,7 @@ export class Turns {
     const nowMs = this.#charge();
     if (this.#roundEndMs === undefined) {
       this.#roundEndMs = nowMs + roundMaxMs;
-      this.#clock.nextTurn(this.#endRound);
+      this.#clock.nextIteration(this.#endRound);
     }
     return nowMs;
   }
@@ -261,7 +261,7 @@ export class Turns {
     }
     this.#roundEndMs = nowMs + roundMaxMs;
     // The output of the last round is written first.
-    this.#clock.nextTurn(() => void this.#resumeWaiting());
+    this.#clock.nextIteration(() => void this.#resumeWaiting());
   }
 
   async #resumeWaiting(): Promise<void> {
@@ -284,7 +284,7 @@ export class Turns {
       if (queues.some(({ size }) => size > 0)) this.#waiting.set(account, queues);
     }
     this.#resumed = undefined;
-    this.#clock.nextTurn(this.#endRound);
+    this.#clock.nextIteration(this.#endRound);
   }
 }
 

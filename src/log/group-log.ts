@@ -481,7 +481,7 @@ export class JournaledLog implements GroupLog {
     if (this.#saving) await Promise.allSettled([this.#saving]);
     await changeLock.idle();
     while (queue.isWriting) await queue.writesDone();
-    // A flush may have been requested in this turn of the event loop. Hold it until the removal has ended, so that it
+    // A flush may have been requested in this iteration of the event loop. Hold it until the removal has ended, so that it
     // finds nothing to write if the log is gone.
     void queue.flusher.hold(() => removal);
   }

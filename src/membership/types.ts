@@ -79,7 +79,7 @@ export interface DiskClaim {
 
 /**
  * Marks a handshake as a callback: the sender only wants to know which process answers at an address. The receiver
- * doesn't call back in turn.
+ * doesn't answer with a callback of its own.
  */
 export interface Callback {
   /**

@@ -58,7 +58,7 @@ export function isSystemName(name: string): boolean {
   return name.startsWith("_");
 }
 
-/** The first two segments of a name, such as `users/alice`. Work that several callers share takes turns by them. */
+/** The first two segments of a name, such as `users/alice`. Shared queues serve these parties round robin. */
 export function partyOf(name: string): string {
   return name.split("/", 2).join("/");
 }

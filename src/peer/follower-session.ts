@@ -130,11 +130,11 @@ export class FollowerSession implements StreamReader, BatchReader {
     driver.sessionClosed(to, this.number, isRefused(error));
   }
 
-  /** Sends all that is queued as one request, at the end of this turn. A full window makes the queue grow. */
+  /** Sends all that is queued as one request, at the end of this iteration. A full window makes the queue grow. */
   #flushSoon(): void {
     if (this.#isFlushDue) return;
     this.#isFlushDue = true;
-    this.#options.clock.atTurnEnd(() => {
+    this.#options.clock.atIterationEnd(() => {
       this.#isFlushDue = false;
       if (!this.#call.isWritable || (this.#unsent.length === 0 && this.#receipt === 0)) return;
       this.#call.write(encodeRequest(this.#unsent, this.#receipt, this.#options.driver.fullDisks.isAtReserve));

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { setImmediate as nextTurn } from "node:timers/promises";
+import { setImmediate as nextIteration } from "node:timers/promises";
 import { fromBinary } from "@bufbuild/protobuf";
 import { systemClock } from "../host/clock.ts";
 import { BatchKind } from "../model/batch.ts";
@@ -49,7 +49,7 @@ class Session {
   /** Adds messages, and waits until the outbox has sent what it may. */
   async add(...messages: LeaderMessage[]): Promise<void> {
     this.outbox.add(messages);
-    await nextTurn();
+    await nextIteration();
   }
 
   /** Returns receipts until everything has been sent. */
@@ -80,7 +80,7 @@ describe("an outbox", () => {
     assert.deepEqual(session.responses, [["beat 0", "commit 3", "commit 4"], ["batches 1"], ["batches 2"]]);
   });
 
-  test("sends the messages of a turn in one response", async () => {
+  test("sends the messages of an iteration in one response", async () => {
     const session = new Session(true);
     session.outbox.add([batches(1, 100)]);
     await Promise.resolve();

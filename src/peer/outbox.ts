@@ -1,10 +1,10 @@
 /**
  * The messages that a leader has yet to send in a replication session.
  * - Small messages keep their order, and overtake the messages that carry batches.
- * - Groups take turns in sending batches. A message that would occupy the link for long is sent in pieces.
+ * - Groups send their batches round robin. A message that would occupy the link for long is sent in pieces.
  * - Messages wait here, not in the socket, until the send window has space (`send-window.ts`).
- * - The messages of a turn of the event loop are sent together. In a busy session, those that nobody waits for travel
- *   with the next urgent one. That saves both nodes a write and a wake-up, and the follower a sync.
+ * - The messages of one iteration of the event loop are sent together. In a busy session, those that nobody waits for
+ *   travel with the next urgent one. That saves both nodes a write and a wake-up, and the follower a sync.
  * @module
  */
 import type { MessageInitShape } from "@bufbuild/protobuf";
@@ -34,7 +34,7 @@ const busyMs = 250;
 export interface OutboxOptions {
   /** Whether the follower sends receipts and joins pieces. If not, messages are sent whole, as fast as it reads. */
   readonly takesPieces: boolean;
-  readonly clock: Pick<EventLoop, "monotonicMs" | "after" | "atTurnEnd">;
+  readonly clock: Pick<EventLoop, "monotonicMs" | "after" | "atIterationEnd">;
   readonly traces?: FollowerTraces | undefined;
   /** It is ended when a limit is exceeded, which means that the peer has stopped reading. */
   readonly writer: SessionWriter;
@@ -55,7 +55,7 @@ export class Outbox {
   readonly #options: OutboxOptions;
   readonly #window: SendWindow | undefined;
   #small: LeaderMessage[] = [];
-  /** By group, in the order of the groups' turns. */
+  /** By group, in the order in which the groups send next. */
   #large = new Map<number, Large[]>();
   #bytes = 0;
   /** The groups that have sent batches since `#countedSinceMs`. */
@@ -140,7 +140,7 @@ export class Outbox {
 
   #sendSoon(): void {
     this.#state = "due";
-    this.#options.clock.atTurnEnd(this.#send);
+    this.#options.clock.atIterationEnd(this.#send);
   }
 
   readonly #send = (): void => {
@@ -179,7 +179,7 @@ export class Outbox {
     let bytes = messages.length * smallBytes;
     let largeBytes = 0;
     let piece: MessageInitShape<typeof PieceSchema> | undefined;
-    // A group that has had its turn moves to the end of the map, where this loop finds it again.
+    // A group that has sent moves to the end of the map, where this loop finds it again.
     for (const [group, queue] of this.#large) {
       const [next] = queue;
       if (!next || this.#holdsBatches) break;

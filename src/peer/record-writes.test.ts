@@ -1,7 +1,7 @@
 /** Counts the writes that records cause between three Raft cores, with real outboxes, in virtual time. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { setImmediate as nextTurn } from "node:timers/promises";
+import { setImmediate as nextIteration } from "node:timers/promises";
 import { present } from "../base/assert.ts";
 import { systemClock } from "../host/clock.ts";
 import { BatchKind } from "../model/batch.ts";
@@ -37,7 +37,7 @@ class Cluster {
   readonly #outboxes = new Map(nodes.map((node) => [node, this.#outboxTo(node)]));
   readonly #timers = new Map<number, Set<() => void>>();
   readonly #appendedAtMs = new Map<string, number>();
-  /** The followers that have something to write in this turn. */
+  /** The followers that have something to write in this iteration. */
   readonly #writers = new Set<string>();
   #writes = 0;
   /** The longest time from an append until a node has committed it. */
@@ -90,8 +90,8 @@ class Cluster {
     for (const endMs = this.nowMs + ms; this.nowMs < endMs; this.nowMs++) {
       this.#step("a", { kind: "tick" });
       for (const wake of this.#timers.get(this.nowMs) ?? []) wake();
-      for (let turn = 0; turn < 4; turn++) {
-        await nextTurn();
+      for (let iteration = 0; iteration < 4; iteration++) {
+        await nextIteration();
         this.#writes += this.#writers.size;
         this.#writers.clear();
       }

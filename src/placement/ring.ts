@@ -20,9 +20,9 @@ export function ringOf({ voters, regions }: Candidates): Distance {
     .flatMap((region) =>
       sorted
         .filter((node) => regionOf(node) === region)
-        .map((node, at, all) => ({ node, turn: (at + 0.5) / all.length })),
+        .map((node, at, all) => ({ node, position: (at + 0.5) / all.length })),
     )
-    .sort((a, b) => a.turn - b.turn)
+    .sort((a, b) => a.position - b.position)
     .map(({ node }) => node);
   return (from, to) => {
     const steps = Math.abs(ring.indexOf(from) - ring.indexOf(to));

@@ -32,7 +32,7 @@ async function sweepOf(options: Parameters<typeof ReplicaNode.make>[1] = {}) {
     wake: (id) => new Promise(() => woken.push(id)),
   });
   const run = async () => {
-    for (let turns = 0; turns < 5; turns++) {
+    for (let ticks = 0; ticks < 5; ticks++) {
       node.clock.passes();
       await new Promise(setImmediate);
     }

@@ -22,10 +22,10 @@ const wakingMax = 64;
 const workingMax = 1024;
 /** After this time a group gives up its place, and goes to the end of the queue. */
 const workingMaxMs = 30_000;
-/** Maximum number of groups that one turn passes over because they can't be woken. */
+/** Maximum number of groups that one tick passes over because they can't be woken. */
 const skipsMax = 2_000;
-const turnMs = 100;
-/** Pause after a turn that had nothing to wake, or to wait for. */
+const tickMs = 100;
+/** Pause after a tick that had nothing to wake, or to wait for. */
 const stuckMs = 1_000;
 
 export class WakeQueue {
@@ -75,7 +75,7 @@ export class WakeQueue {
       this.#timer = undefined;
       for (const [group, untilMs] of this.#working) this.#checkWork(group, untilMs);
       this.#wakeNext(skipsMax);
-      if (this.size > 0) this.#schedule(this.size > this.#waiting.size ? turnMs : stuckMs);
+      if (this.size > 0) this.#schedule(this.size > this.#waiting.size ? tickMs : stuckMs);
     });
   }
 

@@ -327,7 +327,7 @@ async function* streamed(
           decoder ??= new ChunkDecoder(create(compressed));
           const outputs = decoder.write(compressed);
           for (;;) {
-            // Decoders take turns while they can fill a window that doesn't count yet.
+            // Few decoders may run at a time while they can fill a window that doesn't count yet.
             const next = () => outputs.next();
             const { done, value: output } = await (heldBytes < ahead ? memory.decoding(next) : next());
             if (done) break;

@@ -22,7 +22,7 @@ const fastBrotli = { params: { [zlib.constants.BROTLI_PARAM_QUALITY]: 1 } };
 /** Less than this is compressed so quickly that it needs no slot. */
 export const briefBytes = 16 << 10;
 
-/** Runs `work`, which compresses one buffer at a time, when a thread is free. Clients take turns. */
+/** Runs `work`, which compresses one buffer at a time, when a thread is free. Clients are served round robin. */
 export async function inCompressorSlot<T>(client: string, work: () => Promise<T>): Promise<T> {
   await slots.acquire(client);
   try {
@@ -41,7 +41,7 @@ export async function compress(
   const options = {
     ...(compressor === "brotliCompress" ? fastBrotli : { level }),
     ...(finishFlush !== undefined && { finishFlush }),
-    // Each chunk of output costs a turn of the event loop.
+    // Each chunk of output costs an iteration of the event loop.
     chunkSize: Math.max(bytes.length >> 2, briefBytes),
   };
   const run = "Deno" in globalThis && bytes.length >= briefBytes ? inWorker : inThreadPool;

@@ -1,5 +1,5 @@
 /**
- * Runs the workers of one subscription. They take turns within the subscription's limits: its concurrency, its
+ * Runs the workers of one subscription. They share the subscription's limits round robin: its concurrency, its
  * open records, and its share of the sender. A stream gets a round only after an event, never by polling.
  * @module
  */

@@ -141,7 +141,7 @@ export class GroupWorker implements Scheduled {
   /** When the next failed record is sent again. */
   retryAtMs = never;
   isInRound = false;
-  /** A round that skipped suspects has found no other record. The stream waits for a new one, or for their turn. */
+  /** The last round found only suspects, and skipped them. The stream waits for a new record, or until they are due. */
   hasOnlySuspects = false;
   /** The size of a record for which the last lease had no memory. The next one waits until it has that much. */
   lackedBytes = 0;
@@ -168,7 +168,7 @@ export class GroupWorker implements Scheduled {
   #endsDelays = false;
   /** The due times are unknown, because another sender or a failed round has left the group. */
   #isStale = true;
-  /** Probes take turns, so that a record that always causes a 503 doesn't stop the others. */
+  /** Probes rotate through the records, so that a record that always causes a 503 doesn't stop the others. */
   #probeOffset = 0;
   /** The last round has used up its window, and leased less than half of it. */
   #wasPassedOver = false;
@@ -409,7 +409,7 @@ export class GroupWorker implements Scheduled {
 
   #stall({ skipsSuspects, subscription }: Round): void {
     const hasUnread = (this.progress?.windowOffset ?? 0) < this.#leasableEnd;
-    // A full group may make room by the next try. A record that becomes due waits for the suspects' turn.
+    // A full group may make room by the next try. A record that becomes due waits until the suspects are due.
     const mayFindOthers = !subscription.ordersStream && hasUnread && this.#setback === undefined;
     this.hasOnlySuspects = skipsSuspects && this.hasOpenRecords && !mayFindOthers;
     if (this.hasOnlySuspects) {

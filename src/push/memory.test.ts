@@ -26,7 +26,7 @@ async function start(owners: readonly string[], goodOwner = "good") {
   return { world, memory };
 }
 
-test("hanging subscriptions keep their bodies within the budget, take turns, and leave room for their owner", async () => {
+test("hanging subscriptions keep their bodies within the budget, share it round robin, and leave room for their owner", async () => {
   const { world, memory } = await start(Array(4).fill("ana"), "ana");
   await world.append("orders/a", zeros);
   assert.ok(world.requests.reduce((sum, { post }) => sum + post.body.length, 0) <= memoryMaxBytes);

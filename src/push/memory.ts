@@ -88,7 +88,7 @@ export class PushMemory {
     };
   }
 
-  /** Runs work that reads batches. Owners take turns. @param patienceMs See `Stream.readPatienceMs`. */
+  /** Runs work that reads batches. Owners are served round robin. @param patienceMs See `Stream.readPatienceMs`. */
   async inSlot<T>(owner: string, patienceMs: number | undefined, read: () => Promise<T>): Promise<T> {
     await this.#readSlots.acquire(owner);
     try {

@@ -16,14 +16,14 @@ export interface Scheduled {
 }
 
 export class Schedule<T extends Scheduled> {
-  /** In the order of their turns. */
+  /** The streams that wait to lease, in order. */
   readonly #leasing = new Set<T>();
-  /** Their turn has come, but they have no open record, and the subscription had no room for one. */
+  /** Streams that were next to lease, but have no open record, while the subscription had no room for one. */
   readonly #crowded = new Set<T>();
   readonly #storing = new Set<T>();
   readonly #deadlines = new Deadlines();
 
-  /** How many streams wait for their turn to lease. */
+  /** How many streams wait to lease. */
   get waiting(): number {
     return this.#leasing.size;
   }
@@ -58,7 +58,7 @@ export class Schedule<T extends Scheduled> {
     return this.#deadlines.takeDue(nowMs);
   }
 
-  /** The stream whose turn it is to lease. @param hasRoom Whether the subscription may open more records. */
+  /** The next stream to lease. @param hasRoom Whether the subscription may open more records. */
   nextLeasing(hasRoom: boolean): T | undefined {
     for (const queue of hasRoom ? [this.#crowded, this.#leasing] : [this.#leasing]) {
       for (const stream of queue) {
@@ -71,7 +71,7 @@ export class Schedule<T extends Scheduled> {
     return undefined;
   }
 
-  /** A stream that needs a round without a lease. It keeps its turn to lease. */
+  /** A stream that needs a round without a lease. It keeps its place in the queue for leases. */
   takeStoring(): T | undefined {
     for (const stream of this.#storing) {
       this.#storing.delete(stream);

@@ -102,7 +102,7 @@ describe("a subscription", () => {
     assert.deepEqual([world.lookups, world.log.highWatermark], before);
   });
 
-  test("keeps exactly its concurrency in flight, and its streams take turns", async () => {
+  test("keeps exactly its concurrency in flight, and serves its streams round robin", async () => {
     const world = await World.start();
     await world.append("orders/a", ...range(50, "a"));
     await world.append("orders/b", ...range(50, "b"));
@@ -496,7 +496,7 @@ test("behind a slow link, a subscription sends fewer requests at once, and more 
 });
 
 describe("an outage", () => {
-  test("of an hour with refused connections costs no record a delivery, and is probed by single records in turn", async () => {
+  test("of an hour with refused connections costs no record a delivery, and is probed by one record after another", async () => {
     const world = await World.start();
     await world.streams.getForAppend("dead");
     world.reply = () => refused;

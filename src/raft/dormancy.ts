@@ -36,13 +36,13 @@ export function awaitsResponse(g: Group, context: StepContext): boolean {
   return isUnanswered(upstream) && context.upstreams.heardAtMs(upstream.node) !== undefined;
 }
 
-/** Notes that something waits for a leader. A replica that is parked, or waits for its turn, campaigns in this step. */
+/** Notes that something waits for a leader. A replica that is parked, or waits for its slot, campaigns in this step. */
 export function needLeader(g: Group, context: StepContext): void {
   const { nowMs, settings } = context;
   const { role } = g;
   g.neededUntilMs = nowMs + needTimeouts * settings.electionMaxMs;
-  // rule request-ends-the-wait: otherwise a request would wait for the turns of thousands of idle streams
-  if (role.kind === "follower" && role.campaignAtMs === role.turnAtMs) role.campaignAtMs = nowMs;
+  // rule request-ends-the-wait: otherwise a request would wait for the campaigns of thousands of idle streams
+  if (role.kind === "follower" && role.campaignAtMs === role.slotAtMs) role.campaignAtMs = nowMs;
   if (!isOnDemand(g, context)) return;
   g.activeAtMs = nowMs;
   unpark(g, nowMs);

@@ -29,7 +29,7 @@ const idleShare = 3 / 4;
 const congestedIdleShare = 1 / 8;
 const congestedTimeouts = 10;
 /** Idle groups that wait for that limit try again one by one, at this interval. */
-const turnMs = 1;
+const slotMs = 1;
 
 /**
  * Whether a replica may campaign: it is in the latest or the last committed set of voters, and its log reaches the
@@ -71,10 +71,10 @@ export function tryCampaign(g: Group, context: StepContext): void {
     return;
   }
   const soonMs = nowMs + between(context, electionMinMs / 4, electionMinMs / 2);
-  // rule idle-groups-take-turns: otherwise their timers alone could keep a slow node too busy to finish any election
-  if (!isNeeded) context.lastTurnAtMs = Math.max(context.lastTurnAtMs, nowMs) + turnMs;
-  const turnAtMs = isNeeded ? nowMs : context.lastTurnAtMs;
-  g.role = { kind: "follower", upstream: upstreamOf(g), campaignAtMs: Math.max(soonMs, turnAtMs), turnAtMs };
+  // rule idle-groups-are-staggered: otherwise their timers alone could keep a slow node too busy to finish any election
+  if (!isNeeded) context.lastSlotAtMs = Math.max(context.lastSlotAtMs, nowMs) + slotMs;
+  const slotAtMs = isNeeded ? nowMs : context.lastSlotAtMs;
+  g.role = { kind: "follower", upstream: upstreamOf(g), campaignAtMs: Math.max(soonMs, slotAtMs), slotAtMs };
 }
 
 /** Gives up the campaign because this replica is no longer eligible, and looks for a leader instead. */

@@ -383,7 +383,7 @@ function isSameSession(a: Hello, b: Hello): boolean {
 /**
  * Flow control for a follower's node: limits the total bytes, across all groups, that are being read for that node or
  * that it has not acknowledged yet. This bounds the memory of both nodes, however many groups are behind.
- * Waiting groups are kept in two queues, which take turns: one for groups with nothing in flight, and one for the
+ * Waiting groups are kept in two queues, which alternate: one for groups with nothing in flight, and one for the
  * others. So a group with a single new batch doesn't wait for groups that are far behind.
  */
 class FlowControl {

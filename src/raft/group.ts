@@ -143,7 +143,7 @@ export type Role =
       /** The time at which the replica requests pre-votes, unless it has found a leader by then. */
       campaignAtMs: number;
       /** Equals `campaignAtMs` while the campaign waits only for those of other idle groups. */
-      readonly turnAtMs?: number;
+      readonly slotAtMs?: number;
     }
   | {
       readonly kind: "prospective";

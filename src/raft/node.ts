@@ -43,7 +43,7 @@ export class RaftNode implements NodeContext {
   readonly random: () => number;
   readonly isDormant: (group: number) => boolean;
   hasDormancy = false;
-  lastTurnAtMs = 0;
+  lastSlotAtMs = 0;
   congestedUntilMs = 0;
   observers: readonly NodeId[] = [];
   readonly upstreams = new UpstreamSessions(this);

@@ -27,7 +27,7 @@ export interface StepContext {
   /** The number of groups that count toward `campaigningMaxGroups`. */
   readonly campaignCount: number;
   /** When the last of the idle groups that wait for that limit tries again. */
-  lastTurnAtMs: number;
+  lastSlotAtMs: number;
   /** Until this time, few idle groups campaign, because a response was late. */
   congestedUntilMs: number;
   /** Whether groups may be dormant. */

@@ -22,7 +22,7 @@ const retryMaxMs = 10_000;
 const Severity = { none: 0, late: 1, hopeless: 2 } as const;
 
 /**
- * Repairs a log from `index` on until its chain is valid. Keeps asking the voters in turn, because all of them may be
+ * Repairs a log from `index` on until its chain is valid. Keeps asking the voters round robin, because all of them may be
  * unavailable for a while.
  * @returns False if the other voters have trimmed the corrupt range. A trim or a replacement of the local log will then
  * drop it too.

@@ -101,9 +101,9 @@ describe("StandaloneReplicas", () => {
     const replica = open(folder);
     folder.hold = true;
     const first = replica.append(records());
-    await turns(4);
+    await iterations(4);
     const second = replica.append(records());
-    await turns(4);
+    await iterations(4);
     folder.release();
     assert.equal((await first).baseOffset, 0);
     assert.equal((await second).baseOffset, 1);
@@ -119,7 +119,7 @@ describe("StandaloneReplicas", () => {
     folder.hold = true;
     folder.refuse = 1;
     const first = replica.append(records());
-    await turns(4);
+    await iterations(4);
     const second = replica.append(records());
     folder.release();
     await assert.rejects(first, NoSpaceError);
@@ -202,7 +202,7 @@ describe("StandaloneReplicas", () => {
       const lastCheckpoint = log.lastCheckpoint.bind(log);
       log.lastCheckpoint = async () => {
         most = Math.max(most, ++reading);
-        await turns(2);
+        await iterations(2);
         reading -= 1;
         return lastCheckpoint();
       };
@@ -236,6 +236,6 @@ describe("StandaloneReplicas", () => {
   });
 });
 
-async function turns(count: number): Promise<void> {
-  for (let turn = 0; turn < count; turn++) await new Promise((resolve) => setImmediate(resolve));
+async function iterations(count: number): Promise<void> {
+  for (let iteration = 0; iteration < count; iteration++) await new Promise((resolve) => setImmediate(resolve));
 }

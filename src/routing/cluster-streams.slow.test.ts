@@ -74,7 +74,7 @@ test("the remote view of a stream is freed with it, whichever node deletes it", 
     assert.equal(streams.get(name).highWatermark, 0);
     await all.delete(name);
   }
-  // Queues and the stack may hold references for some turns of the event loop.
+  // Queues and the stack may hold references for some iterations of the event loop.
   await until(() => {
     Bun.gc(true);
     return logs.filter((log) => log.deref() !== undefined).length < logs.length / 2;

@@ -47,13 +47,13 @@ class ScriptedLeaders {
       },
       append: async ([value = -1]) => {
         this.sent.push(value);
-        await this.#turn();
+        await this.#awaitGo();
         if (connection.isCut) throw new NoResponseError("cut");
         if (connection.isBroken)
           throw leader === "here" ? pipelineBroken("s") : new UnreachableError("one before it was refused");
         try {
           const at = this.#store(value, leads());
-          await this.#turn();
+          await this.#awaitGo();
           if (connection.isCut) throw new NoResponseError("cut");
           return answerAt(at);
         } catch (error) {
@@ -70,7 +70,7 @@ class ScriptedLeaders {
   };
 
   readonly appendOne = async ([value = -1]: Uint8Array): Promise<AppendResult> => {
-    await this.#turn();
+    await this.#awaitGo();
     return answerAt(this.#store(value, true));
   };
 
@@ -82,7 +82,7 @@ class ScriptedLeaders {
   /** Lets the oldest `count` appends in flight continue. */
   async go(count: number): Promise<void> {
     for (const next of this.#waiting.splice(0, count)) next();
-    for (let turn = 0; turn < 30; turn++) await undefined;
+    for (let microtask = 0; microtask < 30; microtask++) await undefined;
   }
 
   get hasWaiting(): boolean {
@@ -98,7 +98,7 @@ class ScriptedLeaders {
     return this.log.push(value) - 1;
   }
 
-  #turn(): Promise<void> {
+  #awaitGo(): Promise<void> {
     return new Promise((resolve) => this.#waiting.push(resolve));
   }
 }

@@ -38,7 +38,7 @@ const stored = {
   payload,
 };
 
-/** A view of a stream on one other node, which answers with `responses` in turn. */
+/** A view of a stream on one other node, which answers with `responses` in order. */
 function viewOf(...responses: Uint8Array[]) {
   const requests: ReadRequest[] = [];
   const scripted = routeContext({}, ["a"]);

@@ -247,7 +247,7 @@ export class RemoteView {
   }
 
   /**
-   * Tries the nodes that have a copy in turn, until one responds. Gives up on a node when gossip reports it down.
+   * Tries the nodes that have a copy one by one, until one responds. Gives up on a node when gossip reports it down.
    * @throws {TailraceError} `damaged` only if all their copies are corrupt, or archived records are lost.
    */
   async ask<T>(

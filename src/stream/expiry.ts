@@ -28,7 +28,7 @@ export interface ExpiryOptions {
   readonly renewals: Pick<StreamRenewals, "use" | "isWaiting">;
   readonly outages: Pick<Outages, "need" | "lostMicrosSince">;
   /** Undefined on a standalone node. */
-  readonly leaderChecks?: Pick<LeaderChecks, "isNeeded" | "confirmInTurn"> | undefined;
+  readonly leaderChecks?: Pick<LeaderChecks, "isNeeded" | "confirmQueued"> | undefined;
   /** Deletes a stream that has expired. */
   readonly remove: (id: number) => Promise<unknown>;
   readonly failed: (error: unknown) => void;
@@ -205,7 +205,7 @@ export class Expiry {
       if (meta.catalogue.stream(id)?.lifetime?.renewedMicros === 0) this.#unavailable.add(id);
     };
     void leaderChecks
-      .confirmInTurn(id, end)
+      .confirmQueued(id, end)
       .then(found, notFound)
       .catch(failed)
       .finally(() => this.#confirming.delete(id));

@@ -47,7 +47,7 @@ export class LeaderChecks {
   }
 
   /** Like `confirm`, for work in the background. */
-  async confirmInTurn(id: number, end: "idle" | "fixed"): Promise<void> {
+  async confirmQueued(id: number, end: "idle" | "fixed"): Promise<void> {
     const placement = this.#options.meta.catalogue.nodesOf(id).join();
     const slots = this.#slots.get(placement) ?? new Semaphore(wakesPerPlacementMax);
     this.#slots.set(placement, slots);

@@ -295,7 +295,7 @@ describe("delete()", () => {
       const streams = await streamsOf(folder);
       await streams.getForAppend("a");
       const ask = async () => {
-        for (let turn = 0; turn < moment; turn++) await undefined;
+        for (let microtask = 0; microtask < moment; microtask++) await undefined;
         await streams.create("a", {}).catch(() => {});
       };
       let asked: Promise<void> | undefined;
@@ -306,7 +306,7 @@ describe("delete()", () => {
       assert.ok(asked !== undefined);
       await asked;
       const known = streams.list({ prefix: "", limit: 10 }).streams.map(({ id }) => id);
-      assert.deepEqual([...folder.groups()], [0, ...known], `after ${moment} turns`);
+      assert.deepEqual([...folder.groups()], [0, ...known], `after ${moment} microtasks`);
     }
   });
 

@@ -116,12 +116,12 @@ describe("RetentionSchedule", () => {
     assert.deepEqual(next.checks, [19_000]);
   });
 
-  test("checks many streams in several turns with pauses", async () => {
+  test("checks many streams in several ticks with pauses", async () => {
     const { clock, streams } = newSchedule(500);
     await clock.pass(10_000);
     const checked = () => streams.filter(({ checks }) => checks.length === 1).length;
-    const afterOneTurn = checked();
-    assert.ok(afterOneTurn > 0 && afterOneTurn < 500, `${afterOneTurn} in one turn`);
+    const afterOneTick = checked();
+    assert.ok(afterOneTick > 0 && afterOneTick < 500, `${afterOneTick} in one tick`);
     await clock.pass(200);
     assert.equal(checked(), 500);
   });

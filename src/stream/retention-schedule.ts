@@ -1,7 +1,7 @@
 /**
  * Schedules retention on one node. Every stream is checked once per interval, and also soon after it begins a new
  * segment.
- * - One timer serves all streams. Each time it fires (a turn), some of the streams are checked, and a pause follows.
+ * - One timer serves all streams. Each time it fires (a tick), some of the streams are checked, and a pause follows.
  * - A slow check, such as a trim that waits for a majority, continues in the background and delays no other stream.
  * @module
  */
@@ -27,7 +27,7 @@ export interface RetentionOptions {
   readonly clock: Clock;
   /** The time by which records are too old, or undefined if it is not known. Default: that of `clock`. */
   readonly nowMicros?: () => number | undefined;
-  /** Interval between the starts of two rounds. A round checks all streams, in one or more turns. */
+  /** Interval between the starts of two rounds. A round checks all streams, in one or more ticks. */
   readonly intervalMs: number;
   /** The streams that exist when a round begins. */
   readonly streams: () => Iterable<RetainedStream>;
@@ -37,25 +37,25 @@ export interface RetentionOptions {
 
 /** With many streams the interval grows to this much for each, to keep an idle node idle. */
 const intervalPerStreamMs = 0.5;
-/** Limits per turn: the number of streams visited, and the number of checks that may need the disk or other nodes. */
-const turnMaxStreams = 2000;
-const turnMaxChecks = 50;
-const turnPauseMs = 5;
+/** Limits per tick: the number of streams visited, and the number of checks that may need the disk or other nodes. */
+const tickMaxStreams = 2000;
+const tickMaxChecks = 50;
+const tickPauseMs = 5;
 /**
- * After a restart, each stream's state must be read from its log. The pause after a turn is this many times as long as
- * the turn's reads, so that such reads take at most a tenth of the time.
+ * After a restart, each stream's state must be read from its log. The pause after a tick is this many times as long as
+ * the tick's reads, so that such reads take at most a tenth of the time.
  */
 const loadingPauses = 9;
-const turnLoadingMs = 20;
+const tickLoadingMs = 20;
 /**
- * Limit for the pause after a turn, and for the turn itself. The time that checks took includes any time that the
+ * Limit for the pause after a tick, and for the tick itself. The time that checks took includes any time that the
  * process spent without a CPU, and that must not delay retention again.
  */
 const pauseMaxMs = 1000;
 /** After this time, a check continues in the background. */
 const checkMaxMs = 5000;
 /**
- * Maximum number of checks in the background. At this limit, a turn awaits each new check however long it takes, so
+ * Maximum number of checks in the background. At this limit, a tick awaits each new check however long it takes, so
  * that a slow disk isn't overloaded.
  */
 const backgroundMaxStreams = 16;
@@ -72,7 +72,7 @@ export class RetentionSchedule {
   /** Streams whose check continues in the background. They are not checked again until it ends. */
   readonly #inBackground = new Set<RetainedStream>();
   #timer: Timer | undefined;
-  #turnAtMs = 0;
+  #tickAtMs = 0;
   #isRunning = false;
   #isStopped = false;
 
@@ -85,11 +85,11 @@ export class RetentionSchedule {
   /** Called when a stream starts a new segment, because retention may now be able to remove earlier ones. */
   segmentStarted(stream: RetainedStream): void {
     this.#withNewSegment.add(stream);
-    if (this.#isRunning || this.#turnAtMs <= this.#options.clock.monotonicMs() + newSegmentDelayMs) return;
+    if (this.#isRunning || this.#tickAtMs <= this.#options.clock.monotonicMs() + newSegmentDelayMs) return;
     this.#schedule(newSegmentDelayMs);
   }
 
-  /** Starts no more turns. The current one ends after its current check. */
+  /** Starts no more ticks. The current one ends after its current check. */
   stop(): void {
     this.#isStopped = true;
     this.#timer?.cancel();
@@ -99,11 +99,11 @@ export class RetentionSchedule {
     if (this.#isStopped) return;
     const { clock } = this.#options;
     this.#timer?.cancel();
-    this.#turnAtMs = clock.monotonicMs() + delayMs;
-    this.#timer = clock.after(delayMs, () => void this.#turn().catch(this.#options.broken));
+    this.#tickAtMs = clock.monotonicMs() + delayMs;
+    this.#timer = clock.after(delayMs, () => void this.#tick().catch(this.#options.broken));
   }
 
-  async #turn(): Promise<void> {
+  async #tick(): Promise<void> {
     const { clock, intervalMs, streams, nowMicros: timeOf = () => clock.nowMicros() } = this.#options;
     this.#isRunning = true;
     if (this.#round.length === 0 && clock.monotonicMs() >= this.#roundAtMs) {
@@ -114,7 +114,7 @@ export class RetentionSchedule {
     let checks = 0;
     let checkingMs = 0;
     let loadingMs = 0;
-    for (let passed = 0; passed < turnMaxStreams && checks < turnMaxChecks && !this.#isStopped; passed++) {
+    for (let passed = 0; passed < tickMaxStreams && checks < tickMaxChecks && !this.#isStopped; passed++) {
       const stream = this.#next();
       if (stream === undefined) break;
       if (!this.#needsCheck(stream, nowMicros)) continue;
@@ -126,12 +126,12 @@ export class RetentionSchedule {
       const tookMs = clock.monotonicMs() - sinceMs;
       checkingMs += tookMs;
       if (isLoading) loadingMs += tookMs;
-      if (loadingMs >= turnLoadingMs || checkingMs >= pauseMaxMs) break;
+      if (loadingMs >= tickLoadingMs || checkingMs >= pauseMaxMs) break;
     }
     this.#isRunning = false;
     // A check that removes files also syncs the disk. Pause at least as long as the checks took, to leave half of the
     // time for the syncs of appends.
-    const pauseMs = Math.min(Math.max(turnPauseMs, loadingPauses * loadingMs, checkingMs), pauseMaxMs);
+    const pauseMs = Math.min(Math.max(tickPauseMs, loadingPauses * loadingMs, checkingMs), pauseMaxMs);
     const isOver = this.#round.length === 0 && this.#withNewSegment.size === 0;
     this.#schedule(isOver ? Math.max(this.#roundAtMs - clock.monotonicMs(), pauseMs) : pauseMs);
   }

@@ -237,7 +237,7 @@ describe("settings in force", () => {
     await stream.append(small);
     folder.hold = true;
     const change = stream.update({ recordMaxBytes: 8 });
-    for (let turn = 0; turn < 10; turn++) await new Promise((resolve) => setImmediate(resolve));
+    for (let iteration = 0; iteration < 10; iteration++) await new Promise((resolve) => setImmediate(resolve));
     const behind = assertRejectsWith(stream.append(large), { reason: "limit" });
     const fits = stream.append(small);
     folder.release();

@@ -92,7 +92,7 @@ class CloseFinder {
   readonly #patterns: PatternSet;
   readonly #clock: Clock;
   readonly #checkAgain: (id: number) => void;
-  /** The logs that wait for their turn, are being loaded, or wait for another attempt. */
+  /** The logs that are queued, are being loaded, or wait for another attempt. */
   readonly #pending = new Map<number, Timer | undefined>();
   /** The last one is loaded next. */
   readonly #waiting: number[];

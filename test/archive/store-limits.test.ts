@@ -6,9 +6,9 @@ import * as fs from "node:fs";
 import type * as http from "node:http";
 import * as path from "node:path";
 import { describe, test } from "node:test";
-import { setImmediate as nextTurn } from "node:timers/promises";
+import { setImmediate as nextIteration } from "node:timers/promises";
 import { openStore } from "../../src/archive/open-store.ts";
-import { takeTurn } from "../../src/archive/pacing.ts";
+import { awaitOwnIteration } from "../../src/archive/pacing.ts";
 import type { StoreLimits } from "../../src/archive/store-limits.ts";
 import { UnreadableError } from "../../src/archive/unreadable-error.ts";
 import { systemClock } from "../../src/host/clock.ts";
@@ -88,29 +88,29 @@ describe("a bucket", () => {
     await until(() => sockets.every((socket) => socket?.destroyed));
   });
 
-  test("gets one slice hashed in each turn of the event loop, however many uploads run", async () => {
+  test("gets one slice hashed in each iteration of the event loop, however many uploads run", async () => {
     const { store } = await open();
     const body = new Uint8Array(1 << 20);
     const slices = new Map<number, number>();
-    let turn = 0;
+    let iteration = 0;
     body.subarray = (from = 0, end) => {
-      slices.set(turn, (slices.get(turn) ?? 0) + 1);
+      slices.set(iteration, (slices.get(iteration) ?? 0) + 1);
       return new Uint8Array(body.buffer).subarray(from, end);
     };
     const written = Promise.all(["a", "b", "c", "d"].map((key) => store.put(key, body)));
-    for (; turn < 4; turn++) await nextTurn();
+    for (; iteration < 4; iteration++) await nextIteration();
     // Each slice has two digests.
     assert.equal(Math.max(...slices.values()), 2);
     await written;
   });
 
-  test("is read a slice at a time, so other work gets its turns", async () => {
+  test("is read a slice at a time, so other work runs in between", async () => {
     const { bucket, store } = await open();
     bucket.objects.set("a", { bytes: Buffer.alloc(8 << 20), time: new Date() });
-    // Other transfers have the next 5,000 turns.
+    // Other transfers have the next 5,000 iterations.
     let othersAreDone = false;
     const others = async () => {
-      await Promise.all(Array.from({ length: 5_000 }, () => takeTurn(systemClock)));
+      await Promise.all(Array.from({ length: 5_000 }, () => awaitOwnIteration(systemClock)));
       othersAreDone = true;
     };
     bucket.before = () => void others();

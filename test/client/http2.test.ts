@@ -43,7 +43,7 @@ test("readers that pause don't hold up other calls, and get all records afterwar
   }
 });
 
-test("small appends to many streams in one turn share a socket write", async () => {
+test("small appends to many streams in one iteration share a socket write", async () => {
   await using tailrace = connect(node.url, { http: http2() });
   const streams = Array.from({ length: 20 }, (_, at) => tailrace.stream(`together/${at}`));
   const appendToAll = (text: string) => Promise.all(streams.map((stream) => stream.append(Buffer.from(text))));

@@ -222,18 +222,18 @@ describe("a node with many users", () => {
     t.after(() => Object.assign(streams, { names }));
     const nameOf = (id: number) => `users/ada/${(id * 7919) % 200_000}`;
     const many = new SortedNames(Array.from({ length: 200_000 }, (_, id) => ({ name: nameOf(id), id })));
-    let [turns, isInTurn] = [0, false];
+    let [iterations, isInIteration] = [0, false];
     streams.names = (request) => {
-      if (!isInTurn) {
-        turns++;
-        isInTurn = true;
-        setImmediate(() => (isInTurn = false));
+      if (!isInIteration) {
+        iterations++;
+        isInIteration = true;
+        setImmediate(() => (isInIteration = false));
       }
       return many.page(request);
     };
     const { nextPageToken } = await ada.list("", { order: "newest" });
     assert.equal(nextPageToken, `199900~${nameOf(199_900)}`);
-    assert.ok(turns > 1);
+    assert.ok(iterations > 1);
   });
 });
 

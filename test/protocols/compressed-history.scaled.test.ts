@@ -141,7 +141,7 @@ for (const { runtime, program } of runtimePrograms.filter(({ runtime }) => isLon
     test("the event loop runs during a compression", options, async () => {
       const [command = "", ...args] = programsOf(counter).find((each) => each.runtime === runtime)?.program ?? [];
       const { stdout } = await promisify(execFile)(command, args);
-      assert.ok(Number(stdout) > 20, `${stdout} turns`);
+      assert.ok(Number(stdout) > 20, `${stdout} iterations`);
     });
   });
 

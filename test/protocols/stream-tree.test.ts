@@ -119,15 +119,15 @@ describe("a standalone node", () => {
   }
 
   test("lets other work run while it counts 100,000 names", options, async (t) => {
-    let [parts, partsInTurnMax, partsInTurn] = [0, 0, 0];
+    let [parts, partsInIterationMax, partsInIteration] = [0, 0, 0];
     listMany(t, () => {
       parts++;
-      if (partsInTurn++ === 0) setImmediate(() => (partsInTurn = 0));
-      partsInTurnMax = Math.max(partsInTurnMax, partsInTurn);
+      if (partsInIteration++ === 0) setImmediate(() => (partsInIteration = 0));
+      partsInIterationMax = Math.max(partsInIterationMax, partsInIteration);
     });
     const pages = await pagesOf("few", { fold: true, prefix: "orders/eu/" });
     assert.deepEqual(pages, [["orders/eu/0/ 50000", "orders/eu/1/ 50000"]]);
-    assert.ok(partsInTurnMax < parts / 2, `${partsInTurnMax} of ${parts} parts in one turn`);
+    assert.ok(partsInIterationMax < parts / 2, `${partsInIterationMax} of ${parts} parts in one iteration`);
   });
 
   test("rejects counts that began under an earlier policy", options, async (t) => {

@@ -154,7 +154,7 @@ describe("Tail", () => {
     assert.equal(await open.ended, undefined);
   });
 
-  test("streams take turns, so that a long one does not hold up the others", async () => {
+  test("streams are visited round robin, so that a long one does not hold up the others", async () => {
     for (let n = 0; n < 20; n++) await append("long", `l${n}`.padEnd(40, "."));
     for (let n = 0; n < 2; n++) await append("short", `s${n}`.padEnd(40, "."));
     const open = tail({

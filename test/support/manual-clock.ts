@@ -2,8 +2,8 @@ import { type EventLoop, systemClock, type Timer } from "../../src/host/clock.ts
 
 /** A clock that only the test advances. */
 export class ManualClock implements EventLoop {
-  readonly nextTurn = systemClock.nextTurn;
-  readonly atTurnEnd = systemClock.atTurnEnd;
+  readonly nextIteration = systemClock.nextIteration;
+  readonly atIterationEnd = systemClock.atIterationEnd;
   #micros: number;
   #ms = 0;
   readonly #timers = new Set<{ readonly atMs: number; readonly wake: () => void }>();
@@ -39,7 +39,7 @@ export class ManualClock implements EventLoop {
       this.#moveTo(Math.max(next.atMs, this.#ms));
       this.#timers.delete(next);
       next.wake();
-      for (let turn = 0; turn < 20; turn++) await new Promise((resolve) => setImmediate(resolve));
+      for (let iteration = 0; iteration < 20; iteration++) await new Promise((resolve) => setImmediate(resolve));
     }
     this.#moveTo(Math.max(endMs, this.#ms));
   }

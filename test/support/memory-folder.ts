@@ -1,6 +1,6 @@
 /**
  * An in-memory data folder that replaces `log/` in tests of higher layers. Frames are written one at a time, each one
- * turn of the event loop after its content was queued, and are kept for the test to inspect. A test can hold a frame
+ * iteration of the event loop after its content was queued, and are kept for the test to inspect. A test can hold a frame
  * back, reject it for lack of space, and reopen the folder with only its durable content.
  */
 

@@ -24,7 +24,7 @@ const floods: Record<string, (streamId: number) => Uint8Array[]> = {
 };
 
 for (const [name, framesOf] of Object.entries(floods)) {
-  test(`20,000 ${name} are spread over turns of the event loop, and the next call is served`, {
+  test(`20,000 ${name} are spread over iterations of the event loop, and the next call is served`, {
     timeout: 60_000,
   }, async () => {
     const node = await startTestNode();
@@ -32,20 +32,20 @@ for (const [name, framesOf] of Object.entries(floods)) {
     await stranger.read();
     const lastId = 2 * count + 1;
     const flood = Buffer.concat(Array.from({ length: count }, (_, i) => framesOf(2 * i + 1)).flat());
-    // The node shares this process's event loop. In each turn, it can serve its other clients.
-    let turns = 0;
-    const countTurn = () => {
-      turns++;
-      if (!stranger.ended.has(lastId) && !stranger.isClosed) setImmediate(countTurn);
+    // The node shares this process's event loop. In each iteration, it can serve its other clients.
+    let iterations = 0;
+    const countIteration = () => {
+      iterations++;
+      if (!stranger.ended.has(lastId) && !stranger.isClosed) setImmediate(countIteration);
     };
     stranger.send(flood, headers(lastId, health, Flag.endStream));
     // The node pings during a long flood, and a write after the end would destroy this socket.
     stranger.answersPings = false;
     stranger.socket.end();
-    countTurn();
+    countIteration();
     await until(() => stranger.ended.has(lastId));
     assert.equal(stranger.answers.get(lastId)?.fields[":status"], "200");
-    assert.ok(turns >= count / 50, `${turns} turns`);
+    assert.ok(iterations >= count / 50, `${iterations} iterations`);
     await node.close();
   });
 }

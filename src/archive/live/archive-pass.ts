@@ -25,7 +25,7 @@ export type Work = () => Promise<void>;
 /** Returns its work, or undefined if there is none now. */
 export type Step = () => Promise<Work | undefined>;
 
-/** An upload or an eviction ends with the segment that brings it to this size, so that other streams get their turn. */
+/** An upload or an eviction ends with the segment that brings it to this size, so that other streams are not starved. */
 const stepBytes = 64 << 20;
 const verifiedAtOnce = 3;
 
@@ -62,7 +62,7 @@ export class ArchivePass {
     const isLarge = active !== undefined && active.sizeBytes >= this.#context.sizes.sealedMinBytes;
     if (!isLarge || !hasLocalRetention(settings) || active.firstIndex >= this.#replica.commit.index) return undefined;
     const offset = Math.max(await this.#offsetOf(active), this.#stream.logStart);
-    // rule no-records-no-seal: the new segment would be sealed in turn
+    // rule no-records-no-seal: the new segment would be sealed next
     if (offset >= this.#replica.commit.offset) return undefined;
     const isDue = this.#stream.closed || (await this.#isOld(offset, settings.localRetentionAgeS));
     return isDue ? () => this.#stream.changes.seal() : undefined;

@@ -79,7 +79,7 @@ export class ObjectCache {
   }
 
   /**
-   * The bytes are valid only until the next turn of the event loop.
+   * The bytes are valid only until the next iteration of the event loop.
    * @param deadlineMs On the monotonic clock.
    * @throws {TailraceError} `not_ready`, `damaged`
    */
@@ -201,7 +201,7 @@ export class ObjectCache {
     const run = async () => {
       await this.#slots.acquire(party);
       try {
-        // During an outage, the readers of a queued download give up before it has its turn.
+        // During an outage, the readers of a queued download give up before it starts.
         return download.waiters === 0 ? undefined : await this.#download(key, streamId, object);
       } catch (error) {
         this.#context.broken(error);
@@ -252,7 +252,8 @@ export class ObjectCache {
       this.#objects.delete(oldKey);
       this.#unread.delete(oldKey);
       this.#bytes -= memoryOf(old);
-      // The collector would let hundreds of megabytes pile up. A reader that has just got the piece needs it in this turn.
+      // The collector would let hundreds of megabytes pile up. A reader that has just got the piece still needs it
+      // in this iteration of the event loop.
       if ("bytes" in old) this.#context.clock.after(0, () => recycle(old.bytes));
     }
   }

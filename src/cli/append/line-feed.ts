@@ -142,7 +142,7 @@ export class LineFeed {
         const chunk = await this.#untilInterrupted(chunks.next());
         if (chunk === undefined) break;
         if (chunk.done) {
-          if (this.#isWhole && !(await this.#awaitTurn({ records: 1, bytes: 0 }, signal))) break;
+          if (this.#isWhole && !(await this.#awaitRateLimit({ records: 1, bytes: 0 }, signal))) break;
           if (this.#hasOnlyNewline) this.#appendNewline();
           this.#batcher.end();
           isComplete = true;
@@ -198,14 +198,14 @@ export class LineFeed {
   async #takePaced(chunk: Uint8Array, pacer: Pacer, signal: AbortSignal): Promise<void> {
     for (let at = 0; at < chunk.length; ) {
       const slice = this.#isWhole ? { records: 0, bytes: chunk.length } : pacer.slice(chunk, at);
-      if (!(await this.#awaitTurn(slice, signal))) return;
+      if (!(await this.#awaitRateLimit(slice, signal))) return;
       await this.#takeChunk(chunk.subarray(at, at + slice.bytes));
       at += slice.bytes;
     }
   }
 
   /** Waits for the rate limit, except for lines that are skipped. Returns false if the feed must stop. */
-  async #awaitTurn(amount: Amount, signal: AbortSignal): Promise<boolean> {
+  async #awaitRateLimit(amount: Amount, signal: AbortSignal): Promise<boolean> {
     const isStopped = () => signal.aborted || this.#hasEnded;
     const isNew = this.#batches >= (this.#earlier?.batches ?? 0);
     if (this.#pacer !== undefined && isNew && !isStopped()) await this.#untilInterrupted(this.#pacer.wait(amount));

@@ -271,7 +271,7 @@ async function print(
   noticeClose(range.stream, closeReason);
 }
 
-/** Whether the promise settles in this turn of the event loop. */
+/** Whether the promise settles in this iteration of the event loop. */
 function isSettled(promise: Promise<unknown>): Promise<boolean> {
   return new Promise((resolve) => {
     setImmediate(() => resolve(false));

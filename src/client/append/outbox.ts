@@ -4,7 +4,7 @@
  *   batch and the transport supports pipelining, large batches are sent without waiting for earlier responses.
  * - A batch whose outcome is unknown is retried, up to `patientTriesMax` tries. If the outcome is still unknown, the
  *   next batch starts a new producer epoch, so that the failed batch can't be stored after it.
- * - In Cloudflare Workers, the callers take turns to send the batches (see `sharing.ts`).
+ * - In Cloudflare Workers, the callers send the batches, one caller at a time (see `sharing.ts`).
  * @module
  */
 
@@ -142,7 +142,7 @@ export class Outbox implements LastStream {
       if (encoding !== undefined) {
         await encoding.outcome();
         if (this.#encoding === encoding) this.#encoding = undefined;
-      } else if (isWorkerd) await (this.#takeTurn() ?? nextPoll());
+      } else if (isWorkerd) await (this.#trySend() ?? nextPoll());
       else await new Promise<void>((resolve) => this.#readyWaiters.push(resolve));
     }
   }
@@ -175,7 +175,7 @@ export class Outbox implements LastStream {
       this.#onAdded?.();
       if (!isWorkerd) this.#sender ??= new SharedWork(this.#sendAll());
     };
-    const response = isWorkerd ? this.#sendInTurns(add) : new Promise<Appended>(add);
+    const response = isWorkerd ? this.#sendAsCaller(add) : new Promise<Appended>(add);
     return own === undefined ? response : response.finally(() => own.removeEventListener("abort", abort));
   }
 
@@ -220,7 +220,7 @@ export class Outbox implements LastStream {
   }
 
   /** Adds an append, and sends batches whenever no other caller does, until that append has a result. */
-  async #sendInTurns(add: (resolve: Waiting["resolve"], reject: Waiting["reject"]) => void): Promise<Appended> {
+  async #sendAsCaller(add: (resolve: Waiting["resolve"], reject: Waiting["reject"]) => void): Promise<Appended> {
     const results: PromiseSettledResult<Appended>[] = [];
     add(
       (value) => results.push({ status: "fulfilled", value }),
@@ -229,7 +229,7 @@ export class Outbox implements LastStream {
     await Promise.resolve();
     let wake = () => {};
     while (results[0] === undefined) {
-      void this.#takeTurn()?.then(() => wake());
+      void this.#trySend()?.then(() => wake());
       // The sender polls too, because its signal may abort.
       await new Promise<void>((resolve) => {
         wake = resolve;
@@ -244,7 +244,7 @@ export class Outbox implements LastStream {
    * Sends the next batch, unless another caller is sending. If a sender's request has ended, its batch is sent again
    * with the same sequence number, so it is stored once.
    */
-  #takeTurn(): Promise<void> | undefined {
+  #trySend(): Promise<void> | undefined {
     if (!this.#hasUnsent || this.#sender?.isLost === false) return undefined;
     const sending = this.#sendNext().then(() => {
       if (this.#sender === sender) this.#sender = undefined;

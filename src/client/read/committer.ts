@@ -2,7 +2,7 @@
  * Saves a reader's progress in the background, in one stream or in thousands.
  * - A rejected commit ends the reader, which then throws the cause.
  * - Any other failure may be an outage, however long it lasts. The commit is retried, and the application is told.
- * - Streams take turns. Retries have a queue of their own, so unavailable streams can't hold up the others.
+ * - Streams are served round robin. Retries have a queue of their own, so unavailable streams can't hold up the others.
  * @module
  */
 import { Code } from "@connectrpc/connect";
@@ -55,7 +55,7 @@ const drainMaxMs = 5_000;
 /** A rejection that the loop hasn't taken after this time is reported too, because the loop may never continue. */
 const handoverMaxMs = 1_000;
 /** How long a loop that blocks the event loop is held up, so that its commits get through. */
-const turnMs = 200;
+const yieldMs = 200;
 
 /** Progress in one stream that is not saved yet. */
 interface Progress {
@@ -119,11 +119,11 @@ export class Committer {
   }
 
   /** A loop that never waits for I/O keeps timers from firing. It must then await this before its next record. */
-  turn(): Promise<void> | undefined {
+  rest(): Promise<void> | undefined {
     // A hidden page delays its timers on purpose.
     if (this.#unsaved.size === 0 || Date.now() < this.#blockedAtMs || globalThis.document?.hidden) return undefined;
     this.#expectSender();
-    return pause(turnMs);
+    return pause(yieldMs);
   }
 
   /** Commits all progress, and resolves when it is durable. @throws {RequestError} Some progress is not saved. */
@@ -134,7 +134,7 @@ export class Committer {
   }
 
   #expectSender(): void {
-    this.#blockedAtMs = Date.now() + commitEveryMs + turnMs;
+    this.#blockedAtMs = Date.now() + commitEveryMs + yieldMs;
   }
 
   #enqueue(progress: Progress, delayMs: number): void {
@@ -167,7 +167,7 @@ export class Committer {
     const what = `Cannot save cursor "${cursor}" of "${stream}"`;
     // A frozen node fails a call only much later.
     const silence = setTimeout(
-      () => this.#reportInTurn(inContext(what, new SilenceError(reportAfterMs))),
+      () => this.#reportThrottled(inContext(what, new SilenceError(reportAfterMs))),
       reportAfterMs,
     );
     try {
@@ -206,7 +206,7 @@ export class Committer {
     const nowMs = Date.now();
     const isFirst = progress.failingSinceMs === undefined;
     progress.failingSinceMs ??= nowMs;
-    if (nowMs >= progress.failingSinceMs + reportAfterMs) this.#reportInTurn(failure);
+    if (nowMs >= progress.failingSinceMs + reportAfterMs) this.#reportThrottled(failure);
     // The sender itself waits, which limits the rate of tries however many streams there are.
     await pause(Math.max(failure.retryAfterMs, backoffMs(isFirst ? 0 : 3)), signal);
     this.#enqueue(progress, isFirst ? 0 : commitEveryMs);
@@ -222,7 +222,7 @@ export class Committer {
     void this.#context.committing.add(handover);
   }
 
-  #reportInTurn(failure: RequestError): void {
+  #reportThrottled(failure: RequestError): void {
     if (Date.now() < this.#reportAtMs || this.#failure) return;
     this.#reportAtMs = Date.now() + reportEveryMs;
     this.#report(failure);

@@ -3,7 +3,7 @@
  * - When a reader joins or leaves, the call is replaced by one that continues after the frames received so far.
  * - A failure that concerns one stream ends only its reader.
  * - A slow reader doesn't hold up the others: it leaves the call until it has processed its frames.
- * - Streams need separate calls unless one token covers them. If there are too many, the calls take turns.
+ * - Streams need separate calls unless one token covers them. If there are too many, the calls run round robin.
  * - In a large cluster, streams that are read at different nodes have separate calls too.
  * @module
  */

@@ -152,8 +152,8 @@ export async function* readRecords<Out>(
       for (const decoding of records.recordsOf({ ...part, nextOffset }, signal, done)) {
         const record = decoding instanceof Promise ? await decoding : decoding;
         if (record !== undefined) yield record;
-        const turn = committer?.turn();
-        if (turn) await turn;
+        const resting = committer?.rest();
+        if (resting) await resting;
       }
       if (nextOffset >= to || left === 0) return;
       closeReason = part.closeReason;

@@ -83,8 +83,8 @@ interface OpenTail {
   hasBegun?: boolean;
 }
 
-/** Maximum number of records that `catchUp` reads from one stream before the others get their turn. */
-const turnMaxRecords = 10_000;
+/** Maximum number of records that `catchUp` reads from one stream before it moves on to the others. */
+const visitMaxRecords = 10_000;
 /** Streams count as stale if no call for them gets its first frame in this time, however many calls are tried. */
 const openMaxMs = 7_000;
 
@@ -300,8 +300,8 @@ export class TailSet {
     onProgress: () => void,
   ): AsyncGenerator<TailResponse> {
     const streams = positions.map(({ stream, streamId, next, start, end, previousDigest }) => {
-      const turnEnd = start === undefined ? Math.min(Math.max(end, next), next + turnMaxRecords) : end;
-      const endOffset = isToEnd ? fromPosition(turnEnd) : undefined;
+      const visitEnd = start === undefined ? Math.min(Math.max(end, next), next + visitMaxRecords) : end;
+      const endOffset = isToEnd ? fromPosition(visitEnd) : undefined;
       const at = start ?? atOffset(next);
       return { stream, streamId, start: create(PositionSchema, { at }), endOffset, previousDigest };
     });

@@ -89,7 +89,7 @@ function read({ deadLetters }: Route, offset: number, endOffset: number, call: R
 /** Undefined for a letter of another group. */
 function letterOf({ group, stream }: Route, record: StreamRecord): Letter | undefined {
   function header(name: string): string | undefined {
-    // A dead letter that has failed in its turn has these headers twice.
+    // A dead letter that has failed again has these headers twice.
     const found = record.fields.headers.findLast((each) => each.name === `tailrace-${name}`);
     return found && utf8Of(found.value);
   }

@@ -3,8 +3,8 @@
  * produces the bytes to write. It has no socket and no clock. A *call* is one HTTP/2 stream.
  *
  * The owner (the code that holds the socket) passes received bytes to `receive`. The owner also flushes the output, by
- * calling `take` and writing the result until `take` returns nothing. A flush is due at the end of each event loop turn
- * with any activity, and whenever the socket becomes writable again.
+ * calling `take` and writing the result until `take` returns nothing. A flush is due at the end of each event loop
+ * iteration with any activity, and whenever the socket becomes writable again.
  * @module
  */
 import { assert } from "../../base/assert.ts";

@@ -12,8 +12,8 @@ import type { Stream, StreamEvents } from "./stream.ts";
 /** The flow-control window of a connection or stream, until a setting or a WINDOW_UPDATE changes it. */
 export const windowDefaultBytes = 65_535;
 
-/** Maximum number of bytes that a call sends before other waiting calls get their turn. */
-const turnMaxBytes = 4 * frameMinMaxBytes;
+/** Maximum number of bytes that a call sends before the next waiting call sends. */
+const burstMaxBytes = 4 * frameMinMaxBytes;
 
 const noBytes: HeaderBlock = new Uint8Array(0);
 
@@ -62,7 +62,7 @@ export class Sender<Events extends StreamEvents> {
       const { bytes } = this.#writer;
       const streams = [...this.#waiting];
       this.#waiting.clear();
-      for (const stream of streams) this.send(stream, turnMaxBytes);
+      for (const stream of streams) this.send(stream, burstMaxBytes);
       if (this.#writer.bytes === bytes) return;
     }
   }

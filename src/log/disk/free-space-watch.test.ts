@@ -30,7 +30,7 @@ function watched(space: DiskSpace, reserve = 0.01) {
   return { world, watch };
 }
 
-const turn = () => new Promise((resolve) => setTimeout(resolve, 1));
+const nextIteration = () => new Promise((resolve) => setTimeout(resolve, 1));
 
 describe("FreeSpaceWatch", () => {
   test("reports missing inodes, which affect only some appends", async () => {
@@ -88,7 +88,7 @@ describe("FreeSpaceWatch", () => {
     assert.ok(watch.rejection(0));
     assert.ok(watch.rejection(0));
     assert.equal(world.checks, 2);
-    await turn();
+    await nextIteration();
     assert.equal(watch.rejection(0), undefined);
   });
 
@@ -96,7 +96,7 @@ describe("FreeSpaceWatch", () => {
     const { world, watch } = watched({ freeBytes: 0, totalBytes: gibibyte });
     world.fails = true;
     watch.rejection(0);
-    await turn();
+    await nextIteration();
     assert.equal(world.failures.length, 1);
   });
 });

@@ -30,7 +30,7 @@ function counts(): SyncCounts {
   return { journal: 0, journalFill: 0, flush: 0, seal: 0, folder: 0, other: 0 };
 }
 
-const turn = () => new Promise((resolve) => setTimeout(resolve, 1));
+const nextIteration = () => new Promise((resolve) => setTimeout(resolve, 1));
 
 describe("syncs of folders", () => {
   test("run concurrently for different folders", () => {
@@ -53,12 +53,12 @@ describe("syncs of folders", () => {
     });
     end();
     await first;
-    await turn();
+    await nextIteration();
     assert.deepEqual([begun.length, shared], [2, 0]);
     const last = syncs.sync("/a");
     end();
     await Promise.all(later);
-    await turn();
+    await nextIteration();
     assert.deepEqual([begun.length, shared], [3, 3]);
     end();
     await last;
@@ -72,7 +72,7 @@ describe("syncs of folders", () => {
     const shared = [syncs.sync("/a"), syncs.sync("/a")];
     end();
     await first;
-    await turn();
+    await nextIteration();
     end(new DiskError("no", "EIO"));
     for (const sync of shared) await assert.rejects(sync, DiskError);
   });

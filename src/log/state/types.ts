@@ -215,7 +215,7 @@ export interface GroupLog {
    * Appends a batch from the leader, byte for byte, and resolves when it is durable. The log adds no checkpoints of its
    * own before such a batch. Calls may be mixed with `append`: all batches are written in the order of the calls.
    * @param batch Verified by `verifyStored` for the position where it will be appended, usually `end`.
-   * @throws {BatchRejectedError} The batch did not continue the log when its turn came. Replicated batches queued after
+   * @throws {BatchRejectedError} The batch did not continue the log when it left the queue. Replicated batches queued after
    * it are rejected too.
    * @throws {NoSpaceError} See `append`.
    * @throws {TailraceError} See `append`.

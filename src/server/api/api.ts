@@ -134,7 +134,7 @@ export interface Api {
   dismissClients(maxMs: number): Promise<void>;
   /**
    * Dismisses the clients, rejects new calls, waits for the open ones, then closes all connections.
-   * Resolves when that is done, at the latest shortly after the time limits in `CloseOptions` have passed in turn.
+   * Resolves when that is done, at the latest shortly after the time limits in `CloseOptions` have passed one after another.
    */
   close(how?: CloseOptions): Promise<void>;
 }

@@ -33,7 +33,7 @@ function occupySlots(count: number): () => void {
   return free;
 }
 
-const nextTurn = () => new Promise(setImmediate);
+const nextIteration = () => new Promise(setImmediate);
 
 test("accept-encoding is read as RFC 9110 says", () => {
   const yes = ["gzip", "br, GZip ; Q=0.1", "x-gzip", "*", "identity, gzip", "identity;q=0, *", "*;q=0, gzip"];
@@ -87,7 +87,7 @@ test("the body of a cancelled call counts while it is queued, and is never read"
   await assert.rejects(output, { kind: "canceled" });
   const queuedBytes = responseMemory.bytes;
   free();
-  await nextTurn();
+  await nextIteration();
   assert.deepEqual([queuedBytes, responseMemory.bytes, copied], [text.length, 0, []]);
 });
 

@@ -16,16 +16,16 @@ interface Waiting {
 
 /**
  * One budget for responses, and the reads that wait for it.
- * - Each client gets its share. Its reads start in order of arrival, and waiting clients take turns.
+ * - Each client gets its share. Its reads start in order of arrival, and waiting clients are served round robin.
  * - While reads wait, responses that their clients have stopped reading are broken off. Every second time, the newest
- *   client gets the next turn: the queue before it may be a burst of clients that will all stall.
+ *   client is served next: the queue before it may be a burst of clients that will all stall.
  */
 export class ResponseLane {
   readonly #maxBytes: number;
   readonly #clock: Clock;
   readonly #held = new Map<Call, number>();
   readonly #clientBytes = new Map<string, number>();
-  /** Waiting reads of each client in order of arrival. The first client has the next turn. */
+  /** Waiting reads of each client in order of arrival. The first client is served next. */
   #waiting = new Map<string, Set<Waiting>>();
   #bytes = 0;
   #brokenOff = 0;
@@ -40,7 +40,7 @@ export class ResponseLane {
     return this.#bytes;
   }
 
-  /** The size of the read that has the next turn. 0 if none waits. */
+  /** The size of the read that starts next. 0 if none waits. */
   get nextBytes(): number {
     if (this.#waiting.size === 0) return 0;
     const [[first] = []] = this.#waiting.values();
@@ -65,7 +65,7 @@ export class ResponseLane {
     if (this.#count(call, bytes) < 0) this.#wake();
   }
 
-  /** Reserves `bytes` when it is the call's turn, and calls `begin`. Returns a function that gives up the wait. */
+  /** Reserves `bytes` when the call is next in line, and calls `begin`. Returns a function that gives up the wait. */
   wait(call: Call, bytes: number, begin: () => void): () => void {
     const name = call.clientName;
     const waiting = { call, bytes, begin };
@@ -114,7 +114,7 @@ export class ResponseLane {
     for (const [name, reads] of this.#waiting) {
       const first = present(reads.values().next().value, "a waiting client has a read");
       if (this.#fits(first.call, first.bytes)) {
-        // The client's next read waits until the other clients have had their turns.
+        // The client's next read waits until the other clients have been served.
         reads.delete(first);
         this.#waiting.delete(name);
         if (reads.size > 0) this.#waiting.set(name, reads);

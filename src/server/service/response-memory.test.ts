@@ -46,7 +46,7 @@ test("slow clients leave memory for others", async () => {
   assert.equal(memory.bytes, 0);
 });
 
-test("waiting clients take turns", async () => {
+test("waiting clients are served round robin", async () => {
   const { read, held } = newMemory(2);
   const full = [read("a"), read("b")];
   const [first] = Array.from({ length: 3 }, () => read("busy"));
@@ -144,7 +144,7 @@ test("a reader gets time for the megabytes that its socket has accepted", async 
   assert.deepEqual(await held("waiting"), [4]);
 });
 
-test("the memory of stalled responses goes to the oldest and the newest waiting client in turn", async () => {
+test("the memory of stalled responses goes alternately to the oldest and the newest waiting client", async () => {
   const { clock, read, held } = newMemory(8);
   for (const client of ["a", "b"]) read(client, 4).stall();
   for (let user = 0; user < 300; user++) read(`user ${user}`, 4);

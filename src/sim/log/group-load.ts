@@ -16,8 +16,8 @@ import { LogReads } from "./reads.ts";
 import { checkpointState, FoldTracker, foldIn, foldOver, noFold } from "./state-fold.ts";
 import { outcomeOf, type ProcessContext } from "./world.ts";
 
-/** Number of microtask turns within which an immediate rejection arrives. */
-const rejectionTurns = 16;
+/** Number of microtasks within which an immediate rejection arrives. */
+const rejectionMicrotasks = 16;
 
 export class GroupLoad {
   readonly model: GroupModel;
@@ -148,7 +148,7 @@ export class GroupLoad {
    * Resolves when immediate rejections, such as those of oversized batches, have arrived. They take a few microtasks.
    */
   async immediateRejections(): Promise<void> {
-    for (let turn = 0; turn < rejectionTurns && this.#withoutIndex.size > 0; turn++) await undefined;
+    for (let count = 0; count < rejectionMicrotasks && this.#withoutIndex.size > 0; count++) await undefined;
   }
 
   /** Appends batches of a leader on another node. */

@@ -249,9 +249,9 @@ function counterOf(counted: Counted): (what: string, path: string) => boolean {
       let last: string | undefined;
       return (what, path) => {
         if (what !== "write" || !/\/journal\/\d+$/.test(path)) return false;
-        const isTurn = last !== undefined && path !== last;
+        const isRotation = last !== undefined && path !== last;
         last = path;
-        return isTurn;
+        return isRotation;
       };
     }
   }

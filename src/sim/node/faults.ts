@@ -23,7 +23,7 @@ const hourMs = 3_600_000;
 
 export const faults = {
   kill: (target) => outage(target, "is killed", (machine) => machine.kill()),
-  killInTurn: (target) => outage(target, "is killed at its next write", (machine) => machine.killAtWrite()),
+  killAtWrite: (target) => outage(target, "is killed at its next write", (machine) => machine.killAtWrite()),
   async powerCut(target) {
     // An acknowledgement that precedes its sync does harm for only a moment.
     if (target.random.chance(0.5)) await target.victim.nextWrite();

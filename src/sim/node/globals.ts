@@ -43,7 +43,7 @@ export function patchGlobals(world: World): () => void {
       setInterval: timerOf(true),
       clearTimeout: clear,
       clearInterval: clear,
-      setImmediate: (work: () => void) => world.current.nextTurn(work),
+      setImmediate: (work: () => void) => world.current.nextIteration(work),
       fetch: () => world.fail(`${world.current.name} calls fetch`),
     }),
     replace(performance, { now: () => world.nowMs }),

@@ -126,7 +126,7 @@ export class Machine {
     this.server?.end();
   }
 
-  /** Kills the node in the middle of a turn. */
+  /** Kills the node in the middle of an event loop iteration, just before it writes to a socket. */
   killAtWrite(): void {
     const { server } = this;
     if (server === undefined) return;

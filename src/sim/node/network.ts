@@ -258,7 +258,7 @@ class Server extends EventEmitter {
   listen(address: { host: string; port: number }, listening: () => void): void {
     this.#address = address;
     this.#network.listeners.set(`${address.host}:${address.port}`, this);
-    this.process.nextTurn(listening);
+    this.process.nextIteration(listening);
   }
 
   address(): { port: number } {
@@ -274,7 +274,7 @@ class Server extends EventEmitter {
 
   close(onClosed = () => {}): void {
     this.#network.listeners.delete(`${this.#address.host}:${this.#address.port}`);
-    if (this.#connections === 0) this.process.nextTurn(onClosed);
+    if (this.#connections === 0) this.process.nextIteration(onClosed);
     else this.#onClosed = onClosed;
   }
 }

@@ -4,7 +4,7 @@
  */
 
 import { readdirSync } from "node:fs";
-import { setImmediate as nextTurn } from "node:timers/promises";
+import { setImmediate as nextIteration } from "node:timers/promises";
 import { forgetProducers } from "../../client/append/producer-pool.ts";
 import { forgetStamps } from "../../client/transport/guards.ts";
 import { countFreezes } from "../../client/transport/thaw.ts";
@@ -87,6 +87,6 @@ export async function simulate(world: World, work: () => Promise<void>): Promise
     });
   });
   // The runtime reports unhandled rejections only now.
-  await nextTurn();
+  await nextIteration();
   process.off("unhandledRejection", world.fail).off("uncaughtException", world.fail);
 }

@@ -10,7 +10,7 @@ import { createRequire } from "node:module";
 import { crc32 } from "node:zlib";
 import { assert } from "../../base/assert.ts";
 import type { EventLoop, Timer } from "../../host/clock.ts";
-import { turnEndQueue } from "../../host/iteration-end.ts";
+import { iterationEndQueue } from "../../host/iteration-end.ts";
 import { SimRandom } from "../common/random.ts";
 import { Timeline } from "../common/timeline.ts";
 import type { Tally } from "../storage/disk.ts";
@@ -36,15 +36,15 @@ export class World {
   failure: Error | undefined;
   /** A checksum of all writes to sockets and disks, with their times. */
   fingerprint = 0;
-  /** How long a turn of an event loop takes. Longer turns collect more messages. */
-  readonly turnMs: number;
+  /** How long an iteration of an event loop takes. Longer iterations collect more messages. */
+  readonly iterationMs: number;
   readonly trace: ((line: string) => void) | undefined;
   readonly #seed: number;
 
   constructor(seed: number, trace?: (line: string) => void) {
     this.#seed = seed;
     this.trace = trace && ((line) => trace(`${this.#time} ${line}`));
-    this.turnMs = this.randomFor("turns").pick([0.01, 0.1, 1]);
+    this.iterationMs = this.randomFor("turns").pick([0.01, 0.1, 1]);
     this.app = new Process(this, "app");
     this.current = this.app;
   }
@@ -107,7 +107,7 @@ export class World {
 
 export class Process implements EventLoop {
   readonly name: string;
-  readonly atTurnEnd = turnEndQueue((work) => this.nextTurn(work));
+  readonly atIterationEnd = iterationEndQueue((work) => this.nextIteration(work));
   isAlive = true;
   /** How far the machine's wall clock is off. */
   skewMs: () => number = () => 0;
@@ -141,8 +141,8 @@ export class Process implements EventLoop {
     };
   };
 
-  nextTurn(work: () => void): void {
-    this.#world.timeline.after(this.#world.turnMs, () => this.handle(work));
+  nextIteration(work: () => void): void {
+    this.#world.timeline.after(this.#world.iterationMs, () => this.handle(work));
   }
 
   /** Runs `work` in this process, after the events that are already due. */

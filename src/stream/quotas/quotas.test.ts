@@ -70,7 +70,7 @@ test("whatever the delays, writers stay within the overshoot and keep their orde
   for (let run = 0; run < 20; run++) {
     const [nodes, streams, delayMax] = [random.between(2, 7), random.between(1, 20), random.between(0, 100)];
     const delay = async () => {
-      for (let turns = random.between(0, delayMax); turns > 0; turns--) await Promise.resolve();
+      for (let microtasks = random.between(0, delayMax); microtasks > 0; microtasks--) await Promise.resolve();
     };
     const { append, bytesAt } = cluster(nodes, streams, delay);
     const last = new Map<number, number>();

@@ -632,7 +632,7 @@ function withoutName(text: string, stream: string): string {
 
 describe("a list", () => {
   before(async () => {
-    // More streams than a node checks in one turn of the event loop.
+    // More streams than a node checks in one iteration of the event loop.
     const hidden = Array.from({ length: 120 }, (_, number) => `list/hidden-${number}`);
     const names = ["hidden-0", "list/a", "list/b", ...hidden, "list/z", "zz-hidden"];
     for (const name of names) await node.streams.getForAppend(name);

@@ -1,11 +1,11 @@
-/** Prints the number of turns of the event loop during a compression whose output is a single chunk. */
+/** Prints the number of iterations of the event loop during a compression whose output is a single chunk. */
 import { compress } from "../../../src/protocol/compressor.ts";
 
-let turns = 0;
+let iterations = 0;
 let next = setImmediate(function count() {
-  turns++;
+  iterations++;
   next = setImmediate(count);
 });
 await compress("gzip", Buffer.alloc(128 << 20, "history"));
 clearImmediate(next);
-console.log(String(turns));
+console.log(String(iterations));

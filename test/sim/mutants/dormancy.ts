@@ -180,7 +180,7 @@ export const dormancy: Mutants = {
     },
     {
       broken: "all waiting campaigns try again several times a second",
-      rule: "idle-groups-take-turns",
+      rule: "idle-groups-are-staggered",
       instead: "",
       fails: `${campaigns} > the work for waiting campaigns`,
     },
@@ -209,7 +209,7 @@ export const dormancy: Mutants = {
       fails: `${campaigns} > the catalogue doesn't wait`,
     },
     {
-      broken: "a group with a request keeps its turn among the idle ones",
+      broken: "a group with a request keeps its slot among the idle ones",
       rule: "request-ends-the-wait",
       instead: "",
       fails: `${campaigns} > streams with a request`,

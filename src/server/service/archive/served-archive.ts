@@ -16,7 +16,7 @@ import {
   type Problem,
 } from "../../../archive/live/node-archive.ts";
 import type { Standing } from "../../../archive/live/ownership.ts";
-import { takeTurn } from "../../../archive/pacing.ts";
+import { awaitOwnIteration } from "../../../archive/pacing.ts";
 import type { OpenStore } from "../../../archive/store.ts";
 import { present } from "../../../base/assert.ts";
 import type { Fault } from "../../../base/fault.ts";
@@ -132,7 +132,7 @@ export class ServedArchive implements ArchiveView {
       sizes: options.sizes,
       clock: this.#clock,
       time,
-      pause: () => takeTurn(host.clock),
+      pause: () => awaitOwnIteration(host.clock),
       broken: fault.raise,
       notify: (activity, problem) => {
         if (problem !== undefined) return logger.warn({ activity }, problem);

@@ -10,7 +10,7 @@ import { RecordsSchema } from "../../../wire/gen/tailrace/v1/record_pb.ts";
 import { type AuditAppend, AuditStream, queueMaxLength } from "./audit-stream.ts";
 
 /** Lets pending work run until it blocks again. */
-const turn = () => new Promise((resolve) => setImmediate(resolve));
+const nextIteration = () => new Promise((resolve) => setImmediate(resolve));
 
 const words = { what: "Cannot append", why: "a test", todo: "" };
 
@@ -56,10 +56,10 @@ describe("the audit stream", () => {
     });
     fails = [new TailraceError("fate_unknown", words), new TailraceError("unknown_producer", words)];
     for (const entry of ["a", "b", "c"]) stream.add(entry);
-    await turn();
+    await nextIteration();
     await clock.pass(10_000);
     stream.add("d");
-    await turn();
+    await nextIteration();
     assert.deepEqual(stored, ["a", "b", "c", "d"]);
     // The first append took the queued entry. Its retry is identical.
     assert.deepEqual(sent, ["1/0: a", "1/0: a", "2/0: a", "2/1: b,c", "2/2: d"]);
@@ -88,7 +88,7 @@ describe("the audit stream", () => {
     const fitting = queueMaxLength / entry.length;
     for (let count = 0; count < fitting + 10; count++) stream.add(entry);
     assert.equal(stream.dropped, 10);
-    await turn();
+    await nextIteration();
     isBroken = false;
     await clock.pass(10_000);
     assert.equal(stored, fitting);
@@ -106,7 +106,7 @@ describe("the audit stream", () => {
     test(`gets all entries that fit if it accepts only ${name}`, async () => {
       const { clock, stream, stored } = limitedStream({ ...defaultLimits, ...limits });
       for (const entry of added) stream.add(entry);
-      await turn();
+      await nextIteration();
       await clock.pass(10_000);
       assert.deepEqual(stored, entries);
       assert.equal(stream.dropped, added.length - entries.length);
@@ -116,10 +116,10 @@ describe("the audit stream", () => {
   test("gets the entries after one that is too large, although an earlier attempt may have stored it", async () => {
     const { clock, stream, stored, limits } = limitedStream(defaultLimits, { losesAnswers: 1 });
     stream.add(tooLarge);
-    await turn();
+    await nextIteration();
     limits.recordMaxBytes = 500;
     for (const entry of entries) stream.add(entry);
-    await turn();
+    await nextIteration();
     await clock.pass(10_000);
     assert.deepEqual(stored, [tooLarge, ...entries]);
   });
@@ -132,7 +132,7 @@ describe("the audit stream", () => {
       stored.push(...entriesIn(payload));
     });
     for (const entry of entries) stream.add(entry);
-    await turn();
+    await nextIteration();
     await clock.pass(10_000);
     isFull = false;
     await clock.pass(10_000);

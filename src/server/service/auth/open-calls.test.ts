@@ -92,7 +92,7 @@ describe("with many open calls", () => {
     openCalls.accessTokens.close();
   });
 
-  test("a new policy is applied over several turns of the event loop", async () => {
+  test("a new policy is applied over several iterations of the event loop", async () => {
     permissions.use({ ...policy, rules: [] });
     assert.ok(ended() > 0 && ended() < count, `${ended()} ended`);
     await until(() => ended() === count);

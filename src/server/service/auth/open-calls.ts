@@ -33,8 +33,8 @@ type Check = () => TailraceError | undefined;
  * for the call's forwarded reads to finish.
  */
 const renewBeforeMicros = 3e6;
-/** Limit on the calls checked in one turn of the event loop. A check against a new policy takes up to 0.1 ms. */
-const checkedPerTurnMax = 100;
+/** Limit on the calls checked in one iteration of the event loop. A check against a new policy takes up to 0.1 ms. */
+const checkedPerIterationMax = 100;
 
 export class OpenCalls {
   readonly accessTokens: AccessTokens;
@@ -64,7 +64,7 @@ export class OpenCalls {
   ): Promise<void> {
     const all = [...among].flatMap((open) => checksOf(open).map((check) => ({ call: open.call, check })));
     for (const [at, { call, check }] of all.entries()) {
-      if (at > 0 && at % checkedPerTurnMax === 0) await sleep(this.#clock, 0);
+      if (at > 0 && at % checkedPerIterationMax === 0) await sleep(this.#clock, 0);
       const why = this.#open.has(call) ? check() : undefined;
       if (why !== undefined) call.end(why);
     }

@@ -23,10 +23,10 @@ import type { AppendCommand } from "./requests.ts";
 import { authorizeOptions, checkAhead, passGate, streamForAppend } from "./stream-for-append.ts";
 
 /**
- * An immediate rejection (a limit, a deleted stream, a full disk) arrives within this many microtask turns. The next
+ * An immediate rejection (a limit, a deleted stream, a full disk) arrives within this many microtasks. The next
  * request waits that long, so that it is not appended after such a rejection.
  */
-const rejectionTurns = 16;
+const rejectionMicrotasks = 16;
 const sharedBufferMaxBytes = 1 << 20;
 /** A stopping node lets a client's call reach this age, so that a short one succeeds like a unary call. */
 const shortCallMs = 1_000;
@@ -182,7 +182,7 @@ class Intake {
   /** False if there is none. In the loop of `run`, a variable would retain the last request while the call is idle. */
   async #takeNext(): Promise<boolean> {
     const request = await this.#requests.next();
-    for (let turn = 0; turn < rejectionTurns && !this.#isStopped && !this.isAnswered; turn++) await undefined;
+    for (let count = 0; count < rejectionMicrotasks && !this.#isStopped && !this.isAnswered; count++) await undefined;
     if (request.done === true || this.#isStopped) return false;
     await this.#take(request.value());
     return true;

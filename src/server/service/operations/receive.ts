@@ -247,7 +247,7 @@ class Receiver {
   /** Resolves with undefined if nothing can be leased now, but the group has not finished. Workers are served in order of arrival. */
   async #lease(): Promise<ReceiveRecordsResponse | undefined> {
     const { api, call, receivers } = this.#options;
-    await receivers.turns.acquire();
+    await receivers.leasing.acquire();
     let response: ReceiveRecordsResponse | undefined;
     try {
       if (call.ended !== undefined) return undefined;
@@ -255,7 +255,7 @@ class Receiver {
       return response;
     } finally {
       if (response === undefined) api.responseMemory.correct(call, 0);
-      receivers.turns.release();
+      receivers.leasing.release();
     }
   }
 

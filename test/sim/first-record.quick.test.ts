@@ -4,9 +4,10 @@ import { test } from "node:test";
 import { present } from "../../src/base/assert.ts";
 import { founder } from "../../src/sim/catalogue/founding.ts";
 import type { CatalogueNode, CatalogueWorld } from "../../src/sim/catalogue/node.ts";
-import { progressMs, runWorld, wait } from "../../src/sim/catalogue/world.ts";
+import { runWorld, wait } from "../../src/sim/catalogue/world.ts";
 import { metaGroup } from "../../src/stream/meta-log.ts";
 import { payloadOf } from "../support/streams.ts";
+import { leaderOf, processOf, until } from "./support/catalogue-world.ts";
 
 /** Much longer than a simulated sync. */
 const roundTripMs = 200;
@@ -69,7 +70,7 @@ test("the second leader of a new stream knows the producers of the first", () =>
   run(async (world, leader) => {
     const { id } = (await processOf(leader).streams.create("s", { replicationFactor: 3 })).stream;
     const producer = { id: new Uint8Array(16).fill(1), epoch: 0, sequence: 0 };
-    for (let turn = 0; turn < 2; turn++) {
+    for (let leaders = 0; leaders < 2; leaders++) {
       const node = await leaderOf(world, id);
       const stream = processOf(node).streams.get("s");
       await stream.append(payloadOf("x"), { producer });
@@ -121,19 +122,4 @@ async function firstRecord(world: CatalogueWorld, leader: CatalogueNode) {
   const writer = await leaderOf(world, id);
   await processOf(writer).streams.get(name).append(payloadOf("x"), {});
   return { writer, id };
-}
-
-async function leaderOf(world: CatalogueWorld, group: number): Promise<CatalogueNode> {
-  const find = () => world.nodes.find((node) => node.leads(group));
-  await until(world, () => find() !== undefined);
-  return present(find(), "a node leads");
-}
-
-async function until(world: CatalogueWorld, holds: () => boolean): Promise<void> {
-  for (const endMs = world.timeline.nowMs + progressMs; !holds(); await wait(world, 1))
-    assert.ok(world.timeline.nowMs < endMs, `it never happened: ${holds}`);
-}
-
-function processOf({ process }: CatalogueNode) {
-  return present(process, "the node runs");
 }

@@ -29,6 +29,7 @@ import { openStage, type Stage } from "../../src/sim/node/run.ts";
 import { simulate } from "../../src/sim/node/simulation.ts";
 import { World } from "../../src/sim/node/world.ts";
 import { ArchiveService } from "../../src/wire/gen/tailrace/v1/archive_pb.ts";
+import { Consistency } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 
 /** So large that each record goes to a segment. */
 const large = { paddingMin: 20_000, paddingMax: 20_000 };
@@ -987,4 +988,107 @@ directed("nodes that copy the catalogue again say how to go on if no leader come
   corrupted[1].switchOn();
   await scene.world.sleep(60_000);
   for (const { advice } of corrupted) assert.match(advice, /No majority of the voters offers an intact list.*--alone/);
+});
+
+/** Appends a record to a new stream "s". Returns the stream's machines, and the other members. */
+async function placeStream(stage: Stage, replicationFactor: number) {
+  const { app, operator, scene } = stage;
+  await app.client.stream("s", { codec: text, replicationFactor }).append("first");
+  await operator.cure();
+  await scene.world.sleep(5_000);
+  const leader = await leaderOf(stage);
+  const voters = (await app.describe("s"))?.replicas?.voters ?? [];
+  const holds = ({ nodeId }: Machine) => voters.includes(nodeId);
+  const { running } = scene.cluster;
+  const [follower, ...otherFollowers] = running.filter((machine) => holds(machine) && machine !== leader);
+  const [outsider, ...otherOutsiders] = running.filter((machine) => !holds(machine));
+  return {
+    leader,
+    follower: present(follower, "the stream has a follower"),
+    otherFollowers,
+    outsider: present(outsider, "a node has no replica"),
+    otherOutsiders,
+  };
+}
+
+/** Cuts the links between two groups of machines. Returns a function that heals them. */
+function cut({ scene }: Stage, some: readonly Machine[], others: readonly Machine[]): () => void {
+  const leads = (from: string, to: string) =>
+    some.some(({ address }) => address === from) && others.some(({ address }) => address === to);
+  return scene.cluster.network.add({ affects: (from, to) => leads(from, to) || leads(to, from) });
+}
+
+function appendAt({ scene }: Stage, { url }: Machine) {
+  return scene.cluster.through(url, (client) => client.stream("s", { codec: text }).append("second"));
+}
+
+/** The different ends of "s" that a node describes within 15 s. A request may fail instead. */
+async function describedEnds({ app, scene: { cluster, world } }: Stage, { url }: Machine) {
+  const ends = new Set<bigint | undefined>();
+  for (const endMs = world.nowMs + 15_000; world.nowMs < endMs; await world.sleep(250)) {
+    await app.attempt(() =>
+      cluster.through(url, async ({ services }) => {
+        ends.add((await services.streams.getStream({ name: "s" }, { timeoutMs: 3_000 })).stream?.highWatermark);
+      }),
+    );
+  }
+  return [...ends];
+}
+
+directed("a new replica doesn't take a restarted voter's commit index", { voters: 3, spares: 1 }, async (stage) => {
+  const { cluster, world } = stage.scene;
+  const { leader, follower } = await placeStream(stage, 2);
+  await leader.switchOff();
+  follower.kill();
+  await world.sleep(8_000);
+  const observer = cluster.machineOf("d");
+  observer.role = "observer";
+  cluster.members.add(observer);
+  observer.switchOn();
+
+  assert.deepEqual(await describedEnds(stage, observer), []);
+  leader.switchOn();
+  await stage.operator.cure();
+  assert.deepEqual(await describedEnds(stage, observer), [1n]);
+});
+
+directed(
+  "a node that has seen an end passes on no earlier one from a lagging replica",
+  { voters: 5 },
+  async (stage) => {
+    const { leader, follower, otherFollowers, outsider } = await placeStream(stage, 3);
+    const ahead = [leader, ...otherFollowers];
+    const heal = cut(stage, [follower], ahead);
+    await appendAt(stage, leader);
+    const { highWatermark } = await stage.scene.cluster.through(outsider.url, ({ services }) =>
+      services.log.read({ stream: "s", consistency: Consistency.LINEARIZABLE }),
+    );
+    await Promise.all(ahead.map((machine) => machine.switchOff()));
+
+    assert.deepEqual([highWatermark, await describedEnds(stage, outsider)], [2n, []]);
+    heal();
+    for (const machine of ahead) machine.switchOn();
+  },
+);
+
+directed("a node that reaches only a stale replica tells its readers", { voters: 5 }, async (stage) => {
+  const { app, scene } = stage;
+  const { leader, follower, otherFollowers, outsider, otherOutsiders } = await placeStream(stage, 3);
+  // A node that can't reach the catalogue's leader would be stale for that reason.
+  const to = otherOutsiders[0]?.nodeId ?? "";
+  await app.client.services.cluster.transferLeadership({ what: { case: "stream", value: "_meta" }, to });
+  const heal = cut(stage, [follower, outsider], [leader, ...otherFollowers]);
+  await appendAt(stage, leader);
+  await scene.world.sleep(20_000);
+
+  const heartbeats = await scene.cluster.through(outsider.url, async ({ services }) => {
+    const found = [];
+    for await (const { frame } of services.log.tail({ streams: [{ stream: "s" }] })) {
+      if (frame.case === "heartbeat") found.push({ end: frame.value.highWatermark, stale: frame.value.stale });
+      if (found.length === 3) break;
+    }
+    return found;
+  });
+  assert.deepEqual(heartbeats, Array(3).fill({ end: 1n, stale: true }));
+  heal();
 });

@@ -67,7 +67,8 @@ test("a seed gives the same trace alone and after others", { timeout }, async ()
 });
 
 test("a failure tells its story, and shrinks to the step that causes it", { timeout }, async (t) => {
-  const stepsOf = (seed: number) => drawPlan(seed, [], 1).steps.map((step) => step.kind === "fault" && step.fault);
+  const stepsOf = (seed: number) =>
+    drawPlan(seed, nodeSimulation.profiles, 1).steps.map((step) => step.kind === "fault" && step.fault);
   let seed = 1;
   while (stepsOf(seed).length !== 3 || stepsOf(seed).includes(false) || stepsOf(seed).indexOf("reset") !== 2) seed++;
   const { reset } = faults;

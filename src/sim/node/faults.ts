@@ -106,6 +106,22 @@ export const faults = {
     await lasts(`the link from ${victim.name} to ${other.name} is cut${isMutual ? " both ways" : ""}`, heal);
   },
 
+  /** A partial partition: the victim falls behind, but one node can still read from it. */
+  async bridge({ cluster, victim, random, lasts }) {
+    const [bridge] = random.shuffled(cluster.running.filter((machine) => machine !== victim));
+    if (bridge !== undefined)
+      await lasts(`${victim.name} can reach only ${bridge.name}`, cutAllBut(cluster, victim, bridge));
+  },
+
+  /** The victim falls behind. Then all nodes that are ahead of it go down, except one. */
+  async bridgeThenOutage(target) {
+    const { cluster, victim, random } = target;
+    const [bridge, ...group] = random.shuffled(cluster.running.filter((machine) => machine !== victim));
+    if (bridge === undefined || group.length === 0) return;
+    await target.lasts(`${victim.name} can reach only ${bridge.name}`, cutAllBut(cluster, victim, bridge));
+    await outage({ ...target, group }, "is killed", (machine) => machine.kill());
+  },
+
   async slowLinks({ cluster, victim, random, lasts }) {
     const slow = { delayMs: random.skewed(50, 700), bytesPerMs: random.skewed(50, 2_000) };
     const heal = cluster.network.add({ affects: between([victim]), slow });
@@ -183,6 +199,12 @@ async function outage({ cluster, group, random, lasts }: Target, what: string, e
 function between(group: readonly Machine[]): LinkFault["affects"] {
   const inside = new Set(group.map(({ address }) => address));
   return (from, to) => from !== appAddress && to !== appAddress && inside.has(from) !== inside.has(to);
+}
+
+/** Cuts the links between the victim and all nodes except the bridge. Returns a function that heals them. */
+function cutAllBut({ network }: Cluster, victim: Machine, { address }: Machine): () => void {
+  const isCut = between([victim]);
+  return network.add({ affects: (from, to) => isCut(from, to) && from !== address && to !== address });
 }
 
 export function namesOf(machines: readonly Machine[]): string {

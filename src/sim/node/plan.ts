@@ -40,8 +40,17 @@ const threats: Readonly<Record<string, readonly Threat[]>> = {
   joined: [{ fault: "lateRequests", minMs: 3_000 }],
   lifetimes: outages,
   names: [{ fault: "lateRequests", minMs: 8_000 }],
+  reads: [{ fault: "bridgeThenOutage", minMs: 8_000 }],
   settings: [{ fault: "lateRequests", minMs: 5_000 }],
+  staleness: [
+    { fault: "cutLink", minMs: 35_000 },
+    { fault: "bridge", minMs: 35_000 },
+  ],
 };
+
+/** These faults are aimed at readers, so only `threats` brings them into a plan. */
+const aimedFaults: readonly FaultKind[] = ["bridge", "bridgeThenOutage"];
+const commonFaults = (Object.keys(faults) as FaultKind[]).filter((kind) => !aimedFaults.includes(kind));
 
 /** A new workload changes only the plans that pick it. */
 export function drawPlan(seed: number, known: readonly string[], nodes?: number): Plan {
@@ -58,9 +67,7 @@ export function drawPlan(seed: number, known: readonly string[], nodes?: number)
   const rankOf = (name: string) => SimRandom.of(seed, crc32(name)).word() / (name in threats ? 1.5 : 1);
   const workloads = known.toSorted((a, b) => rankOf(a) - rankOf(b)).slice(0, random.pick([1, 2, 2, 4]));
   // Each run has only some kinds of fault, so that those meet each other often.
-  const [first = "kill", ...others] = random
-    .shuffled(Object.keys(faults) as FaultKind[])
-    .slice(0, random.between(2, 6));
+  const [first = "kill", ...others] = random.shuffled(commonFaults).slice(0, random.between(2, 6));
   const hasFewReplicas = random.chance(0.5);
   const hasOnlyVoters = size > 1 && (hasFewReplicas || shape.voters === 1);
   const incidentShare = random.pick([0, 0.4, 0.6, 0.8, 1]);
@@ -81,14 +88,16 @@ export function drawPlan(seed: number, known: readonly string[], nodes?: number)
   return { shape, hasFewReplicas, workloads, steps, provoked: [first, ...others] };
 }
 
-/** The plan of a profile: one workload, and only faults, which last long enough for an election. */
+/** The plan of a profile: one workload, the faults that threaten it, and others that last long enough for an election. */
 export function drawFaultPlan(seed: number, workload: string, nodes = 3 + (seed % 3)): Plan {
   const plan = drawPlan(seed, [workload], nodes);
   const random = SimRandom.of(seed, 1);
   const kinds = ["kill", "powerCut", "partition", "partition", "cutLink", ...plan.provoked] as const;
-  const steps = Array.from(
-    { length: 6 },
-    (): Step => ({ kind: "fault", fault: random.pick(kinds), minMs: 3_000, pauseMs: random.between(2_000, 8_000) }),
-  );
+  const own = (threats[workload] ?? []).filter((threat) => "fault" in threat);
+  const steps = Array.from({ length: 6 }, (_, number): Step => {
+    const [threat] = number % 2 === 0 ? random.shuffled(own) : [];
+    const fault = threat ?? { fault: random.pick(kinds), minMs: 3_000 };
+    return { kind: "fault", ...fault, pauseMs: random.between(2_000, 8_000) };
+  });
   return { ...plan, hasFewReplicas: false, steps };
 }

@@ -68,6 +68,7 @@ export const nodeSimulation: Simulation<NodeScript> = {
     ...["an idle stream outlived an outage", "a backlog outlived its retention", "the advice on a folder was followed"],
     ...["a request arrived late", "a name was used again", "a close failed in a partition"],
     ...["appends were joined in an AppendMany", "a quota of bytes rejected an append"],
+    "a reader that lacked a record was told that its node is stale",
   ],
 };
 

@@ -7,7 +7,6 @@ import { lifecycle } from "./lifecycle.ts";
 import { log } from "./log.ts";
 import { node } from "./node.ts";
 import { recovery } from "./recovery.ts";
-import { routing } from "./routing.ts";
 import type { Mutants } from "./runner.ts";
 import { snapshots } from "./snapshots.ts";
 
@@ -20,7 +19,6 @@ export const lists: Readonly<Record<string, Mutants>> = {
   lifecycle,
   archive,
   snapshots,
-  routing,
   gossip,
   node,
   recovery,

@@ -1,9 +1,11 @@
 import type { Mutant, Mutants } from "./runner.ts";
 
+const directed = "test/sim/node-directed.test.ts";
 const soon = (says: RegExp) => ({ seeds: 150, says });
+const inProfile = (profile: string, says: RegExp) => ({ ...soon(says), profile });
 const runs = { seeds: 2_000 };
 
-/** Random plans find these within their first seeds. */
+/** Random plans find these within their first seeds, or a directed run does. */
 export const frequent: readonly Mutant[] = [
   {
     broken: "an outage counts as idle time",
@@ -83,6 +85,31 @@ export const frequent: readonly Mutant[] = [
     instead: "",
     fails: "src/stream/close.test.ts > a close that is truncated",
     runs: soon(/an open stream as closed|\(closed\)/),
+  },
+  {
+    broken: "a restarted voter without a leader passes its commit index on to a new replica",
+    rule: "only-current-voter-serves",
+    instead: "const mayServeObservers = log.voters.includes(g.self);",
+    fails: `${directed} > a new replica doesn't take`,
+  },
+  {
+    broken: "a lagging replica describes a stream for a node that has seen more of it",
+    rule: "describe-no-earlier-end",
+    instead: "",
+    fails: `${directed} > a node that has seen an end`,
+    runs: inProfile("reads", /a description ends too early/),
+  },
+  {
+    broken: "a dormant replica counts as current although it can't hear the next leader",
+    rule: "dormant-needs-contact",
+    instead: "return false;",
+    runs: inProfile("staleness", /not told that its node is stale/),
+  },
+  {
+    broken: "a node without a replica ignores that its upstream is stale",
+    rule: "stale-source-is-passed-on",
+    instead: "",
+    fails: `${directed} > a node that reaches only a stale replica`,
   },
 ];
 

@@ -1,6 +1,7 @@
 import type { Mutants } from "./runner.ts";
 
 const file = "src/cluster/recovery/stream-recovery.test.ts";
+const observer = "test/sim/recovered-observer.quick.test.ts";
 
 /** The rules of a recovery's survey, plan, exclusion, branches and guards. */
 export const recovery: Mutants = {
@@ -193,6 +194,36 @@ export const recovery: Mutants = {
       rule: "retention-by-latest-settings",
       instead: "",
       fails: "test/sim/node-directed.test.ts > a new leader doesn't apply a retention",
+    },
+    {
+      broken: "a node keeps the end that it saw before a recovery",
+      rule: "recovery-voids-seen-end",
+      instead: "",
+      fails: "src/routing/cluster-stream.test.ts > a recovered stream",
+    },
+    {
+      broken: "a node keeps the end that it has seen, although the leader confirms an earlier one",
+      rule: "leader-voids-seen-end",
+      instead: "",
+      fails: "src/routing/cluster-stream.test.ts > a stream that was shortened offline",
+    },
+    {
+      broken: "a recovery begins a term that the lost replicas have used",
+      rule: "recovery-skips-terms",
+      instead: "const skipped = 0;",
+      fails: `${observer} > an observer replaces its longer copy`,
+    },
+    {
+      broken: "an observer serves its longer copy after a recovery",
+      rule: "recovery-suspends-observer",
+      instead: "",
+      fails: `${observer} > an observer doesn't serve its longer copy`,
+    },
+    {
+      broken: "an observer keeps its longer copy after a recovery",
+      rule: "observer-drops-lost-batches",
+      instead: "const isLost = false;",
+      fails: `${observer} > an observer replaces its longer copy`,
     },
   ],
 };

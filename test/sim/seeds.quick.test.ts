@@ -10,7 +10,6 @@ const seeds: Record<Exclude<SimulationName, "node">, number> = {
   catalogue: 3,
   lifecycle: 2,
   archive: 2,
-  routing: 2,
   gossip: 5,
 };
 

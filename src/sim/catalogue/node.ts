@@ -1,6 +1,6 @@
 /**
- * A simulated node that runs the real catalogue: `_meta`, the streams in it, their expiry, and the reconciler. Only
- * gossip is left out. `router.ts` adds the forwarding of requests.
+ * A simulated node that runs the real catalogue: `_meta`, the streams in it, their expiry, and the reconciler. Gossip
+ * and the forwarding of requests are left out.
  * @module
  */
 
@@ -20,7 +20,7 @@ import { loadsOf } from "../../placement/place.ts";
 import { Placer } from "../../placement/placer.ts";
 import { Reconciler } from "../../placement/reconciler.ts";
 import { ringMinReplicas } from "../../placement/ring.ts";
-import { lanSettings, type NodeId, nodeOf, type RaftSettings, type ReplicaId, replicaId } from "../../raft/types.ts";
+import { lanSettings, type NodeId, nodeOf, type ReplicaId, replicaId } from "../../raft/types.ts";
 import { ClusterReplicas } from "../../replica/cluster-replicas.ts";
 import { hexOf } from "../../replica/core-batch.ts";
 import { RaftDriver } from "../../replica/raft-driver.ts";
@@ -51,7 +51,6 @@ export interface CatalogueWorld {
   readonly tally: Tally;
   readonly trace: (line: string) => void;
   readonly retentionIntervalMs: number;
-  readonly raft?: Partial<RaftSettings> | undefined;
   readonly log?: LogOptions | undefined;
   /** Undefined if the nodes have no archive. */
   readonly archive: (ArchiveSettings & { readonly store: SimStore }) | undefined;
@@ -197,7 +196,7 @@ export class CatalogueNode {
       folder,
       clock,
       hash,
-      settings: { ...lanSettings, ...this.#world.raft },
+      settings: lanSettings,
       net: network.netOf(() => peer),
       random: () => random.fraction(),
       broken,

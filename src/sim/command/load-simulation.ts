@@ -19,8 +19,6 @@ export async function loadSimulation(name: SimulationName): Promise<Simulation<u
       return (await import("../catalogue/simulation.ts")).lifecycleSimulation;
     case "archive":
       return (await import("../catalogue/simulation.ts")).archiveSimulation;
-    case "routing":
-      return (await import("../catalogue/routing.ts")).routingSimulation;
     case "gossip":
       return (await import("../gossip/simulation.ts")).gossipSimulation;
   }

@@ -24,16 +24,7 @@ export interface Simulation<Script, Profile extends string = string> {
 }
 
 /** The simulators, by what they simulate. */
-export const simulationNames = [
-  "node",
-  "log",
-  "cluster",
-  "catalogue",
-  "lifecycle",
-  "archive",
-  "routing",
-  "gossip",
-] as const;
+export const simulationNames = ["node", "log", "cluster", "catalogue", "lifecycle", "archive", "gossip"] as const;
 
 export type SimulationName = (typeof simulationNames)[number];
 

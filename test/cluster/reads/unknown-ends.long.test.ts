@@ -1,4 +1,4 @@
-/** A node that doesn't know where a stream ends says so. `test/sim/routing.test.ts` covers many more executions. */
+/** A node that doesn't know where a stream ends says so. The simulator's workload `reads` covers many more executions. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runCli } from "../../support/cli.ts";

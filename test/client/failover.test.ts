@@ -7,7 +7,7 @@
  *                                  balancer. With `listed`, it discovers the nodes. With `pings`, it doesn't use `fetch`
  *     freeze NAME..., cut NAME..., unlist NAME
  *     slow NAME S, slow-probes NAME S, slow-token S     delay the responses, or the next token
- *     trickle NAME S               the response to the next read or append pauses four times
+ *     trickle NAME S               the response to the next read or append pauses four times, and tails before their first frame
  *     dead NAME COUNT              that many connections have died silently
  *     reset NAME                   breaks the open requests
  *     reject-probes NAME, reject-calls NAME, break-probes NAME     a proxy answers 503, or breaks the connection
@@ -39,6 +39,12 @@ const calls: Record<string, (client: NodeClient, options: Options) => Promise<un
   "keep-alive": ({ streams }, options) => streams.keepAlive({ name: stream }, { ...options, timeoutMs: 900 }),
   async tail({ log }, options) {
     for await (const _ of log.tail({ streams: [{ stream }] }, options));
+  },
+  async "first-frame"({ log }, options) {
+    for (;;) {
+      const frames = log.tail({ streams: [{ stream }] }, options)[Symbol.asyncIterator]();
+      if (await frames.next().catch(() => options.signal.aborted)) return frames.return?.();
+    }
   },
 };
 

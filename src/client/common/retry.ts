@@ -23,7 +23,7 @@ export { backoffMs, pause, unref } from "../../base/backoff.ts";
 export async function whenAdmitted<T>(
   request: () => Promise<T>,
   signal?: AbortSignal,
-  overloadMaxMs = Number.POSITIVE_INFINITY,
+  overloadMaxMs = Infinity,
 ): Promise<T> {
   for (let overloadedMs = 0; ; ) {
     try {
@@ -86,7 +86,7 @@ export async function whenAnswered<T>(
   const delayAfter = retryDelays(patientTriesMax, awaitsStart);
   for (let mayBeDone = false; ; ) {
     try {
-      return await whenAdmitted(request, signal, awaitsStart ? Number.POSITIVE_INFINITY : lastTryMs);
+      return await whenAdmitted(request, signal, awaitsStart ? Infinity : lastTryMs);
     } catch (error) {
       const failure = toRequestError(error, signal);
       const delayMs = delayAfter(failure);

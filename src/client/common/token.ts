@@ -39,7 +39,7 @@ const askMaxMs = 60_000;
 export class Token {
   readonly #source: TokenSource;
   #text: string | undefined;
-  #renewAtMs = Number.POSITIVE_INFINITY;
+  #renewAtMs = Infinity;
   /** The last token that a node rejected. */
   #rejected: string | undefined;
   /** Whether the token function has returned the rejected token again. */
@@ -124,7 +124,7 @@ export class Token {
     this.#isExhausted = token === this.#rejected;
     this.#text = token;
     // If the function returned the same token, use it until a node rejects it.
-    this.#renewAtMs = token === before ? Number.POSITIVE_INFINITY : renewalMs(token, Date.now());
+    this.#renewAtMs = token === before ? Infinity : renewalMs(token, Date.now());
     return token;
   }
 }
@@ -143,7 +143,7 @@ function renewalMs(token: string, nowMs: number): number {
 /** When a JWT expires. Infinity for other tokens. */
 function expiryMs(token: string): number {
   const { exp } = claimsOf(token);
-  return typeof exp === "number" ? exp * 1_000 : Number.POSITIVE_INFINITY;
+  return typeof exp === "number" ? exp * 1_000 : Infinity;
 }
 
 /** Empty unless the token is a JWT. */

@@ -95,7 +95,7 @@ const requestMaxRecords = 2 ** 32 - 1;
 export async function* readParts(client: TailraceClient, options: ReadOptions): AsyncGenerator<ReadPart, void> {
   const abort = new AbortController();
   const signal = either(options.signal, abort.signal);
-  let left = options.maxRecords ?? Number.POSITIVE_INFINITY;
+  let left = options.maxRecords ?? Infinity;
   let digest = options.previousDigest ?? noDigest;
   let maxBytes = 0;
   const encoding = new EncodingChoice();
@@ -195,7 +195,7 @@ async function whenBegun(send: () => Promise<ReadResponse>, signal: AbortSignal)
 
 /** Whether the reader must check a position itself: it may have records that a restore has replaced. */
 export function mustCheck(
-  { checkedAbove = Number.POSITIVE_INFINITY }: Pick<ReadOptions, "checkedAbove">,
+  { checkedAbove = Infinity }: Pick<ReadOptions, "checkedAbove">,
   offset: number,
   { unchecked, logStart }: Pick<ReadResponse, "unchecked" | "logStart">,
 ): boolean {

@@ -138,7 +138,7 @@ export async function* readRecords<Out>(
     // Commit the starting position at once. Otherwise, after a restart, "latest" in `from` or `ifDeleted` would skip
     // the records that were appended in between.
     let isDue = position === undefined && origin.start.case !== "earliest";
-    let nextOffset = position?.offset ?? Number.POSITIVE_INFINITY;
+    let nextOffset = position?.offset ?? Infinity;
     let closeReason: CloseReason | undefined;
     for await (const part of partsOf(context, origin, options, signal)) {
       const { startOffset, streamId } = part;
@@ -178,7 +178,7 @@ export async function* readRecords<Out>(
 export async function waitForStream(
   context: ReadContext<unknown>,
   signal: AbortSignal,
-  leftMs = Number.POSITIVE_INFINITY,
+  leftMs = Infinity,
   awaitsStart = true,
 ): Promise<boolean> {
   const { client, name } = context;

@@ -105,6 +105,7 @@ export class ClusterTransport implements Transport {
       this.#send({ method: method.name, input, header, signal }, async (attempt, message) => {
         const { transport } = attempt.node;
         const response = await attempt.send((own) => transport.unary(method, own, timeoutMs, header, message, context));
+        this.#nodes.hadContact = true;
         staleness = this.#whyLeave(attempt.node, response.message);
         const betterUrls = (response.message as Partial<ReadResponse>).betterNodes?.urls;
         if (betterUrls) this.#setBetter(streamOf(input), betterUrls);
@@ -146,6 +147,7 @@ export class ClusterTransport implements Transport {
       const response = await attempt.send((own) =>
         node.transport.stream(method, own, timeoutMs, header, messages, context),
       );
+      this.#nodes.hadContact = true;
       const check = this.#stalenessCheck(node, request);
       const isWatched = method.name === "Tail" && !isWorkerd;
       async function* checked() {
@@ -170,11 +172,9 @@ export class ClusterTransport implements Transport {
       if (only) return await this.#send(call, (attempt, sent) => open(attempt, once(sent), sent));
       // If the node doesn't depend on the first request, open the call at once, so an unreachable node is noticed early.
       node = this.#pick(picks ? await named : undefined, new Set(), true).node;
-      const response = await race(this.#nodes.prober, call, (_, begin) =>
+      return await race(this.#nodes.prober, call, (_, begin) =>
         open(begin(node as Node), resumed(first, requests), {}),
       );
-      this.#nodes.hadContact = true;
-      return response;
     } catch (error) {
       // Unimplemented is not the node's fault: fetch can't open an `AppendStream` to any node.
       if (node && toRequestError(error).code !== Code.Unimplemented) failed(node, error);
@@ -229,7 +229,6 @@ export class ClusterTransport implements Transport {
         message = withFields(message, { knownUrls: [...this.#nodes.byUrl.keys()] });
       try {
         const response = await send(node, message);
-        this.#nodes.hadContact = true;
         if (call?.kind === "append" || method === "CreateStream") known.writer = node;
         if (call?.kind === "append") {
           known.appendedAtMs = Date.now();

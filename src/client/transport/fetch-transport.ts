@@ -385,7 +385,7 @@ async function* messagesOf<O extends DescMessage>(
       if (part?.value === undefined) throw new ConnectError("the response is truncated", Code.Unavailable);
       frames.add(part.value);
       if (!frames.isIncomplete) continue;
-      wait?.progressed();
+      wait?.framed();
       progressListeners.get(response.headers)?.();
     }
   } catch (error) {

@@ -50,6 +50,8 @@ export class Health {
   checkAtMs = 0;
   staleUntilMs = 0;
   avoidUntilMs = 0;
+  /** The tails in a row that were moved before their first frame. They may just be slow, so the next gets longer. */
+  movedTails = 0;
   #failedChecks = 0;
   #leftAtMs = 0;
   /** Until this time, the address is a load balancer with a silent node. */
@@ -148,7 +150,7 @@ export class Wait {
   #failMs = Infinity;
   /** Whether an answered probe lets a lost try wait on. Otherwise its response is known to be overdue. */
   #isPatient: boolean;
-  #isOpenTail = false;
+  #hasFrames = false;
   #answers = 0;
 
   /** @param waitMs The time for which the request lets the node hold its response. */
@@ -171,21 +173,25 @@ export class Wait {
     this.#failMs = this.#silentMs + Math.max(silenceMaxMs, usualMs + quietMaxMs);
   }
 
-  /** A part of a message has arrived. */
+  /** A part of a unary response has arrived. */
   progressed(): void {
     this.#silentMs = 0;
     this.#isPatient = this.#mayCopy;
-    if (this.#isOpenTail) this.awaitFrame();
-    else this.sent();
+    this.sent();
   }
 
-  /** A tail awaits its next frame. Its reader notices a dead connection. */
-  awaitFrame(isLive = false, followsBatch = false): void {
-    if (followsBatch) this.#backoffMs = 0;
-    this.#isOpenTail = true;
+  /** A tail awaits its first frame. Its reader notices a dead connection. @param moved See `Health.movedTails`. */
+  opened(moved: number): void {
+    this.#graceMs += (lateMs / 2) * (2 ** Math.max(moved - 2, 0) - 1);
+    this.#lostMs = this.#failMs = Infinity;
+  }
+
+  /** A tail has got a frame or a part of one, and awaits the next. */
+  framed(isLive = false, isBatch = false): void {
+    if (isBatch) this.#backoffMs = 0;
+    this.#hasFrames = true;
     this.#silentMs = 0;
     this.#graceMs = Math.min(isLive ? this.#backoffMs : Infinity, quietMaxMs - lateMs);
-    this.#lostMs = this.#failMs = Infinity;
   }
 
   /** @param answers The number of probes that the node has answered. */
@@ -193,15 +199,17 @@ export class Wait {
     const isAnswered = this.isLost && this.#answers < answers;
     this.#answers = answers;
     this.#silentMs += this.#silentMs > 0 ? elapsedMs : tickMs;
-    if (isAnswered) this.#lostMs = 2 * this.#silentMs + quietMaxMs;
-    if (isAnswered && this.#isPatient) this.#failMs = this.#lostMs + silenceMaxMs;
+    if (isAnswered) {
+      this.#lostMs = 2 * this.#silentMs + quietMaxMs;
+      if (this.#isPatient) this.#failMs = this.#lostMs + silenceMaxMs;
+    }
     if (this.#silentMs >= this.#failMs) return this.isLost ? "silence" : "lose";
     return isAnswered ? "resend" : undefined;
   }
 
   isLate(slowMs: number, isLossy: boolean): boolean {
-    // The pause of an open tail is more likely its writer's.
-    const minMs = isLossy && !this.#isOpenTail ? lateMs / 2 : lateMs;
+    // A pause between a tail's frames is more likely its writer's.
+    const minMs = isLossy && !this.#hasFrames ? lateMs / 2 : lateMs;
     return this.mayMove && this.#silentMs >= this.#graceMs + Math.max(minMs, slowMs);
   }
 

@@ -114,7 +114,7 @@ export class Attempt extends Wait {
   readonly #abort = new AbortController();
   readonly #caller: AbortSignal | undefined;
   readonly #follow = () => this.abort(this.#caller?.reason);
-  #dropped: RequestError | undefined;
+  #isDropped = false;
 
   constructor(prober: Prober, node: Node, call: Call, onVerdict: Attempt["onVerdict"]) {
     const { input, signal } = call;
@@ -141,17 +141,22 @@ export class Attempt extends Wait {
       return response;
     } catch (error) {
       this.end();
-      throw this.#dropped ?? error;
+      throw this.#isDropped ? new RequestError("aborted", Code.Canceled, "another try has won") : error;
     }
   }
 
   /** Watches the frames of a tail. It moves by failing, and its reader resumes. */
   async *frames<Frame extends object>(frames: AsyncIterable<Frame>): AsyncGenerator<Frame, void> {
+    const { node } = this;
     /** The streams whose writers are at work. */
     const live = new Set<number | undefined>();
     let batches = 0;
-    this.onVerdict = () => this.abort(stoppedResponding(this.node));
-    this.awaitFrame();
+    let moved = 1;
+    this.onVerdict = () => {
+      node.movedTails += moved;
+      this.abort(stoppedResponding(node));
+    };
+    this.opened(node.movedTails);
     this.#prober.watch(this);
     for await (const message of frames) {
       const { stream, frame }: Partial<TailResponse> = message;
@@ -162,22 +167,22 @@ export class Attempt extends Wait {
         live.delete(stream);
         batches = 0;
       }
+      moved = node.movedTails = 0;
       // The reader may take any time.
       this.#prober.unwatch(this);
       yield message;
-      this.awaitFrame(live.size > 0 || batches >= busyMinBatches, isBatch);
+      this.framed(live.size > 0 || batches >= busyMinBatches, isBatch);
       this.#prober.watch(this);
     }
   }
 
   /** Ends the try without blaming its node. */
   drop(): void {
-    if (!this.isOpen) return;
-    this.#dropped = new RequestError("aborted", Code.Canceled, "another try has taken over");
-    this.abort(stoppedResponding(this.node));
+    this.#isDropped = true;
+    if (this.isOpen) this.abort();
   }
 
-  abort(reason: unknown): void {
+  abort(reason?: unknown): void {
     this.end();
     this.#abort.abort(reason);
   }

@@ -69,7 +69,7 @@ export class FakeNode {
   fault: "frozen" | "cut" | undefined;
   callMs = 0;
   probeMs = 0;
-  /** The pause between the four parts of the next response. */
+  /** The pause between the four parts of the next unary response, and before each tail's first frame. */
   partMs = 0;
   /** The next requests that get a dead connection. */
   deadConnections = 0;
@@ -160,6 +160,7 @@ export class Network {
       for (let part = 0; part < 4; part++, await after(partMs)) yield bytesOf(schema, { streamId: 1n });
     } else if (method === "Tail") {
       const live = this.isWriting;
+      await after(node.partMs);
       for (let ageMs = 0; !signal.aborted && !node.fault; ageMs += batchIntervalMs, await after(batchIntervalMs)) {
         if (ageMs % heartbeatMs === 0) yield frameOf({ frame: { case: "heartbeat", value: { live } } });
         else if (this.isWriting) yield frameOf({ frame: { case: "batch", value: {} } });

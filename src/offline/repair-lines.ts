@@ -164,8 +164,8 @@ export function renameLines({ misplaced }: RepairPlan): string[] {
 }
 
 const saveIntactRecords =
-  "intact records after the corruption: unless another node has them, save them before the repair. A standalone node serves them " +
-  'with "tailrace read STREAM --from OFFSET". From any stopped folder, "tailrace inspect DIR --stream STREAM --batch N --json" prints one batch';
+  "intact records after the corruption: unless another node has them, save them before the repair. A standalone node may serve them " +
+  'with "tailrace read STREAM --from OFFSET". If it doesn\'t, stop the node: "tailrace inspect DIR --stream STREAM --batch N --json" prints one batch';
 
 function dropsIntactRecords({ log, validLostBatches, outcome }: LogPlan): boolean {
   return validLostBatches > 0 && log.known.group !== metaGroup && outcome !== "refilled" && outcome !== "quarantined";

@@ -31,7 +31,7 @@ export function findingLines(checked: CheckedFolder, finding: Finding): string[]
   else if (group !== undefined) lines.push(`        affects ${describeStream(checked, group)}`);
   if (lost && dropped && dropped.endIndex > lost.endIndex)
     lines.push(
-      `        the log is readable again from batch ${lost.endIndex} on, but a repair keeps only what precedes the corruption`,
+      `        the log is readable again from batch ${lost.endIndex} (offset ${lost.endOffset}) on, but a repair keeps only what precedes the corruption`,
     );
   return lines;
 }

@@ -60,7 +60,9 @@ test("verify announces the loss that the repair has", { timeout: 120_000 }, asyn
 test("the preview says how to save the intact records after the corruption", { timeout: 120_000 }, async () => {
   const { data, large } = await stoppedFolder("SIGTERM");
   flip(data, segmentsOf(data, large)[0] ?? assert.fail(), 400_000);
-  assert.match((await run("", ["repair", data])).stdout, /save them before the repair.*"tailrace inspect DIR --stream/);
+  const { stdout } = await run("", ["repair", data]);
+  assert.match(stdout, /save them before the repair.*"tailrace inspect DIR --stream/);
+  assert.match(stdout, /readable again from batch \d+ \(offset \d+\) on/);
   const batch = batchesIn(data, segmentsOf(data, large)[1] ?? assert.fail()).at(-1) ?? assert.fail();
   const saved = await runOk("", ["inspect", data, "--stream", "large", "--batch", `${batch.index}`, "--json"]);
   assert.ok(saved.length > valueBytes);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { convertToModelMessages, type UIMessageChunk, validateUIMessages } from "ai";
 import { emptyLog, readLog } from "../../src/client/ai/chat-log.ts";
-import { type ChatStore, deleteChat, postgresStore, readChat } from "../../src/client/ai/index.ts";
+import { type ChatStore, deleteChat, moveChats, postgresStore, readChat } from "../../src/client/ai/index.ts";
 import { limits } from "../../src/client/ai/limits.ts";
 import { connect, type Tailrace } from "../../src/client/index.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
@@ -135,6 +135,14 @@ test("a backend without the store names it", { ...slow, ...needsPostgres }, asyn
   await assert.rejects(deleteChat(app.place), /store/);
   await tailrace.stream(`${app.prefix}live/c`).delete();
   assert.match(await rejection({ store: true }), /^503 .*store/);
+  assert.match(await rejection({}), /^410 .*store/);
+  await assert.rejects(readChat(app.place), /store/);
+
+  await (await app.post({ message: said("user", "a second chat") })).text();
+  await app.streams();
+  const errors: unknown[] = [];
+  await moveChats({ ...app.place, store: database, onError: (error) => errors.push(error) });
+  assert.match(errors.join(), /already has another chat/);
 });
 
 test("a finished turn is freed", slow, async () => {

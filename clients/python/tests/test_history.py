@@ -76,7 +76,7 @@ async def test_a_stop_before_any_text_leaves_a_marked_empty_answer(app, chunks):
     assert app.prompts[-1][1:-1] == [empty]
 
 
-async def test_a_backend_without_the_store_names_it(app):  # noqa: F811
+async def test_a_backend_without_the_store_names_it(app, caplog):  # noqa: F811
     async with postgres() as store:
         without = Chats(app.client)
         app.chats = without
@@ -93,6 +93,14 @@ async def test_a_backend_without_the_store_names_it(app):  # noqa: F811
         await app.client.stream(f"{app.prefix}live/c_2F1").delete()
         response = await app.call(message=question("three"), chatIntent={"seen": None, "store": True})
         assert (response.status_code, "store" in response.json()["message"]) == (503, True)
+        response = await app.call(message=question("three"), chatIntent={"seen": seen})
+        assert (response.status_code, "store" in response.json()["message"]) == (410, True)
+        with pytest.raises(ChatError, match="store"):
+            await without.read(app.prefix, "c/1")
+
+        await app.ask("a second chat")
+        await Chats(app.client, store=store).move_to_store(app.prefix)
+        assert "already has another chat" in caplog.text
 
 
 @pytest.mark.parametrize("depth", [950, 5_000])

@@ -73,6 +73,14 @@ export function toChatError(cause: unknown): ChatError {
   return new ChatError("quota", { cause, message });
 }
 
+/** A move into a store leaves no trace in the cluster, so a backend without one can't tell it from a deletion. */
+export function toBackendError(cause: unknown, store: object | undefined): ChatError {
+  const error = toChatError(cause);
+  if (error.reason !== "gone" || store) return error;
+  const message = `${error.message} If it has moved to a store, give this backend the option store.`;
+  return new ChatError("gone", { message, cause });
+}
+
 function reasonOf(error: RequestError): ChatErrorReason {
   const limit = error.detail?.limit?.name ?? "";
   if (isDeletion(error)) return "gone";

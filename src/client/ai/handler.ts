@@ -9,7 +9,7 @@ import { type AddedTurn, addTurn } from "./add-turn.ts";
 import { Holding } from "./admission.ts";
 import { AnswerWriter, type Chunks, type WriterOptions } from "./answer-writer.ts";
 import { readJson } from "./body.ts";
-import { type ChatErrorReason, InvalidRequest, toChatError } from "./chat-error.ts";
+import { type ChatErrorReason, InvalidRequest, toBackendError, toChatError } from "./chat-error.ts";
 import { jsonHashOf } from "./json-texts.ts";
 import { turnRequestOf } from "./next-turn.ts";
 import { answerIdHeader, historyRequired } from "./old-format.ts";
@@ -83,7 +83,7 @@ export async function handleChat<Message extends UIMessage = UIMessage>(
     return await ask(chat, { body, key, isOldPage }, options);
   } catch (cause) {
     if (cause instanceof InvalidRequest) return new Response(cause.message, { status: cause.status });
-    const error = toChatError(cause);
+    const error = toBackendError(cause, options.store);
     // Several devices are no fault.
     if (error.reason !== "stale" && error.reason !== "gone") onError(cause);
     const { reason, message } = isOldPage ? errorForOldPage(error) : error;

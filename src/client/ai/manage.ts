@@ -7,7 +7,7 @@ import { generateId, type UIMessage } from "ai";
 import { concurrently } from "../../base/concurrently.ts";
 import type { ListedStream } from "../list.ts";
 import type { PageClient } from "../page-client.ts";
-import { ChatError, InvalidRequest, toChatError, tooLarge } from "./chat-error.ts";
+import { ChatError, InvalidRequest, toBackendError, toChatError, tooLarge } from "./chat-error.ts";
 import { type ChatLog, emptyLog, hasNothingToMove } from "./chat-log.ts";
 import { headerIn, titleMaxLength, titleOf } from "./entries.ts";
 import { readLastTurn } from "./last-turn.ts";
@@ -116,8 +116,14 @@ export async function moveChats(options: ChatOptions): Promise<void> {
       start !== undefined && (headerIn(start)?.chatId !== place.chatId || hasNothingToMove(start, { store }));
     if (stays) return;
     const chat = new StoredChat({ ...options, ...place });
+    if (!(await chat.moveAnswer()) || !ofChat) return;
     // A backend may have died between moving a chat and deleting its stream.
-    if ((await chat.moveAnswer()) && ofChat && closed) await chat.discard(name);
+    if (closed) return await chat.discard(name);
+    // A move closes the stream, and deletes it.
+    const left = await tailrace.stream(name).describe();
+    if (!left || left.closeReason) return;
+    const hint = "Read its turns with a backend without the store, then delete the stream";
+    onError(new Error(`Cannot move "${name}": the store already has another chat with its id. ${hint}`));
   };
   let failure: ChatError | undefined;
   const report = (error: unknown) => {
@@ -135,7 +141,9 @@ async function lastRecordStart(tailrace: PageClient, name: string): Promise<stri
 }
 
 async function withChat<Result>(options: OneChatOptions, work: (chat: StoredChat) => Promise<Result>): Promise<Result> {
-  return await work(new StoredChat(options)).catch((error: unknown) => Promise.reject(toChatError(error)));
+  return await work(new StoredChat(options)).catch((error: unknown) =>
+    Promise.reject(toBackendError(error, options.store)),
+  );
 }
 
 function withExisting<Result>(

@@ -10,7 +10,7 @@ from .._client import Client, Duration, StreamInfo, seconds_of
 from .._errors import Json, TailraceError
 from ._admission import Admission
 from ._chat import Backend, Chat, discard, logged
-from ._errors import BadRequestError, ChatError, chat_error_of
+from ._errors import BadRequestError, ChatError, backend_error_of, chat_error_of
 from ._records import DEFAULT_IDLE_TTL_S, ChatKey, ChatStore, last_turn_ms, store_errors
 from ._state import State
 from ._values import present, shortened
@@ -104,9 +104,15 @@ class Chats:
             # A read would renew a stream that doesn't move, so that it would never expire.
             if await _stays(chat):
                 return
-            # A backend may have died between moving a chat and deleting its stream.
-            if await chat.move_answer() and match[2] and info.close_reason:
+            if not await chat.move_answer() or not match[2]:
+                return
+            if info.close_reason:
+                # A backend may have died between moving a chat and deleting its stream.
                 await discard(chat.stream)
+            elif (left := await chat.stream.describe()) and not left.close_reason:
+                # A move closes the stream, and deletes it.
+                hint = "Read its turns with a backend without the store, then delete the stream"
+                raise BadRequestError(f"The store already has another chat with its id. {hint}")
 
     @contextlib.contextmanager
     def _open(self, prefix: str, chat_id: str) -> Iterator[Chat]:
@@ -120,7 +126,7 @@ class Chats:
 async def _check_exists(chat: Chat, state: State) -> None:
     if not state.turns:
         await chat.check_not_moved()
-        raise ChatError("gone")
+        raise backend_error_of(ChatError("gone"), chat.backend.store)
     if not state.has_history:
         raise BadRequestError("This chat was written with history: false")
 

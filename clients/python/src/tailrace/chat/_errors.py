@@ -40,6 +40,14 @@ class BadRequestError(ChatError):
         self.status = 400
 
 
+def backend_error_of(cause: Exception, store: object | None) -> ChatError:
+    """A move into a store leaves no trace in the cluster, so a backend without one can't tell it from a deletion."""
+    error = chat_error_of(cause)
+    if error.reason != "gone" or store is not None:
+        return error
+    return ChatError("gone", f"{error} If it has moved to a store, give this backend the option store.")
+
+
 def chat_error_of(cause: Exception) -> ChatError:
     match cause:
         case ChatError():

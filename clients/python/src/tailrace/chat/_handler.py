@@ -14,7 +14,7 @@ from ._answer import AnswerWriter
 from ._body import read_json
 from ._chat import Chat, discard, logged, logger
 from ._chats import Chats
-from ._errors import BadRequestError, ChatError, chat_error_of
+from ._errors import BadRequestError, ChatError, backend_error_of, chat_error_of
 from ._limits import ID_MAX_LENGTH
 from ._records import ChatKey
 from ._request import TurnRequest, is_id
@@ -89,7 +89,7 @@ async def _serve(
                 key = request.headers.get("idempotency-key")
                 await _ask(chat, body, key, answer, response.set_result, trust_parts=trust_parts)
     except Exception as cause:
-        error = chat_error_of(cause)
+        error = backend_error_of(cause, backend.store)
         # Several devices are no fault.
         if error.reason not in ("stale", "gone") and not isinstance(error, BadRequestError):
             logger.exception("A chat below %s has failed", prefix)

@@ -58,8 +58,8 @@ export class Health {
   #lossyUntilMs = 0;
   /** How long calls take lately. It falls faster than it rises, so that an election leaves no trace. */
   #usualMs = 0;
-  /** Its times count ticks, so a stall of this process is no silence. */
-  #suspicion: { ageMs: number; otherFineAtMs?: number; isCleared?: true } | undefined;
+  /** Its times count ticks, so a stall of this process is no silence. `isFine` is absent until the node answers. */
+  #suspicion: { ageMs: number; otherFineAtMs?: number; isFine?: boolean } | undefined;
   #probedAtMs = 0;
   #answers = 0;
 
@@ -86,22 +86,23 @@ export class Health {
   answered(nowMs: number, contact: ClusterContact, isSelf: boolean): void {
     const suspicion = this.#suspicion;
     if (isSelf) this.#answers += 1;
-    if (!suspicion || contact === ClusterContact.CUT_OFF) return;
-    if (isSelf) {
-      suspicion.isCleared = true;
-      this.#lossyUntilMs = contact === ClusterContact.PEER_SILENT ? nowMs + quietMaxMs : 0;
-    } else suspicion.otherFineAtMs ??= suspicion.ageMs;
+    if (!suspicion) return;
+    const isFine = contact !== ClusterContact.CUT_OFF;
+    if (isSelf) suspicion.isFine ||= isFine;
+    if (isSelf && isFine) this.#lossyUntilMs = contact === ClusterContact.PEER_SILENT ? nowMs + quietMaxMs : 0;
+    else if (isFine) suspicion.otherFineAtMs ??= suspicion.ageMs;
   }
 
   /** Advances the waits of the tries at this node. @param all The health of all nodes. */
   tick(nowMs: number, elapsedMs: number, waits: readonly Wait[], all: readonly Health[]): Effects {
-    const { ageMs = 0, otherFineAtMs = ageMs, isCleared } = this.#suspicion ?? {};
+    const { ageMs = 0, otherFineAtMs = Infinity, isFine } = this.#suspicion ?? {};
     const slowMs = usualFactor * this.#usualMs;
     // Several silent nodes are more likely overloaded, and moves would add to that.
     const left = all.filter((other) => other !== this && nowMs < other.#leftAtMs + staleMs).length;
-    // The suspect gets one more tick than the other node, in case both have waited for the same thing.
-    const leaves = !isCleared && ageMs > otherFineAtMs && ageMs >= Math.max(probeMinMs * 2 ** left, slowMs);
-    const isDecided = leaves || isCleared || ageMs >= quietMaxMs || waits.length === 0;
+    // A silent suspect gets one more tick than the other node, in case both have waited for the same thing.
+    const minMs = isFine === false && left === 0 ? 0 : Math.max(otherFineAtMs + tickMs, probeMinMs * 2 ** left, slowMs);
+    const leaves = !isFine && ageMs >= otherFineAtMs && ageMs >= minMs;
+    const isDecided = leaves || isFine || ageMs >= quietMaxMs || waits.length === 0;
     if (isDecided) this.#suspicion = undefined;
     if (leaves) {
       this.isUp = false;

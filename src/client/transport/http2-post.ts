@@ -19,7 +19,7 @@ import { notConnectedError } from "./not-connected.ts";
 export const connectionWindowBytes = 2 ** 31 - 1;
 /**
  * A request part of at least this size is sent at once. Smaller parts are sent together, at the end of the event loop's
- * turn.
+ * iteration.
  */
 const flushedMinBytes = 16 << 10;
 
@@ -112,7 +112,7 @@ export function postOver(
         isWhole ? body : undefined,
       );
       request = opened;
-      // The small appends of one turn share a socket write.
+      // The small appends of one iteration of the event loop share a socket write.
       if (isWhole && body.length < flushedMinBytes && url.endsWith("/Append")) return;
       // Flush now: a reader requests its next records, then processes the current ones without yielding to the event
       // loop. Without a flush, the request would not be sent until the reader yields.

@@ -1,5 +1,5 @@
 /**
- * What a front passes to a tail, and the frames that it gets back.
+ * A tail's query, and the frames that the tail sends to its front.
  * @module
  */
 

@@ -29,7 +29,7 @@ export interface TailStream {
   stop(): void;
 }
 
-/** What a stream needs from its tail. */
+/** The dependencies that a tail gives to each of its streams. */
 export interface TailContext {
   readonly api: ApiContext;
   readonly query: TailCommand;

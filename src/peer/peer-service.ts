@@ -80,7 +80,8 @@ export class PeerSessions {
       const replica = this.#driver().group(toPosition(group, "group"));
       if (!replica) throw leaderOnlyError("this node does not have the stream", { reason: Reason.NOT_READY });
       // The read index: all appends that were acknowledged before this call are below it.
-      return { index: fromPosition(await asLeader(() => replica.linearize())) };
+      const index = await asLeader(() => replica.linearize());
+      return { index: fromPosition(index), voterNodeIds: replica.voters.map(nodeOfReplica) };
     },
     close: async ({ clusterId, group }: CloseRequest) => {
       this.#checkCluster(clusterId, "");

@@ -303,14 +303,16 @@ export class ClusterStreams implements Streams<ServedStream> {
     });
   }
 
-  /** Resolves once a group has a leader, which has confirmed itself with a majority. Reads no stream. */
-  async wake(group: number, replica: Replica | undefined): Promise<void> {
-    const { clusterId } = this.#context.peers;
+  /** Resolves with the nodes of a group's voters, once its leader has confirmed itself with a majority. Reads no stream. */
+  async wake(group: number, replica: Replica | undefined): Promise<readonly string[]> {
+    const { peers } = this.#context;
+    const request = { clusterId: peers.clusterId, group: fromPosition(group) };
     const gone = () => streamNotFound(`with id ${group}`);
-    await new LeaderRoute(this.#context, { id: group, replica, gone }, itself).lead<unknown>({
+    return await new LeaderRoute(this.#context, { id: group, replica, gone }, itself).lead<readonly string[]>({
       label: { what: `Cannot wake the stream with id ${group}`, stream: "", isRead: true },
-      here: () => replica?.confirm() ?? Promise.reject(new NotLeaderError(group, null)),
-      there: this.#rpc(PeerService.method.confirm, { clusterId, group: fromPosition(group) }),
+      here: () => replica?.confirm().then(() => replica.voterNodes) ?? Promise.reject(new NotLeaderError(group, null)),
+      there: async (node, options) =>
+        (await callPeer(peers, node, PeerService.method.confirm, request, options)).voterNodeIds,
       repeats: true,
     });
   }

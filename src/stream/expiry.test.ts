@@ -32,6 +32,8 @@ class Leader {
   readonly down = new Set<string>();
   /** Whether the stream finds a leader when it is asked for one. */
   hasCopies = true;
+  /** The voters that the stream's leader names, if they differ from the placement. */
+  voters: readonly string[] = [];
   readonly warnings: string[] = [];
   outages!: Outages;
   #expiry!: Expiry;
@@ -55,8 +57,14 @@ class Leader {
     const renewals = new StreamRenewals({ ...shared, renewAtLeader: undefined });
     this.renewals = renewals;
     const isUp = (node: string) => !this.down.has(node);
-    const cluster = { isUp, nodes: () => [], isOlder: () => false, acceptsUptime: () => false, propose: append };
-    const wake = async () => (this.hasCopies ? undefined : Promise.reject(new NotLeaderError(id, null)));
+    const cluster = {
+      isUp,
+      nodes: () => [...this.voters],
+      isOlder: () => false,
+      acceptsUptime: () => this.voters.length > 0,
+      propose: append,
+    };
+    const wake = async () => (this.hasCopies ? this.voters : Promise.reject(new NotLeaderError(id, null)));
     const leaderChecks = nodes.length > 0 ? new LeaderChecks({ meta, wake, isClosedHere: () => false }) : undefined;
     this.#start = () => {
       const warn = (text: string) => this.warnings.push(text);
@@ -354,6 +362,19 @@ test("only the time without the stream's own majority is added to its lifetime, 
   await leader.clock.pass(1_000);
   leader.commit({ kind: "placed", placements: [{ id, nodes: ["c", "d", "e"] }] });
   await leader.expiresAfter(49_000);
+});
+
+test("a stream whose move an outage has stopped is kept until its leader has reported that outage", async () => {
+  const leader = new Leader({ idleTtlS: 100 }, ["b", "c"]);
+  leader.voters = ["a", "c"];
+  await leader.clock.pass(10_000);
+  leader.down.add("a");
+  await leader.clock.pass(90_000);
+  leader.down.clear();
+  await leader.clock.pass(20_000);
+  assert.equal(leader.exists, true, "the stream has expired before the report");
+  await leader.outages.report({ voters: leader.voters, placement: ["b", "c"] });
+  await leader.expiresAfter(75_000, 10_000);
 });
 
 test("a stream whose nodes are up without their copies starts its lifetime again when it is back", async () => {

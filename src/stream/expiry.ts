@@ -26,7 +26,7 @@ export interface ExpiryOptions {
   readonly clock: Clock;
   readonly time: Pick<AgreedClock, "now">;
   readonly renewals: Pick<StreamRenewals, "use" | "isWaiting">;
-  readonly outages: Pick<Outages, "need" | "lostMicrosSince">;
+  readonly outages: Pick<Outages, "need" | "lostMicrosSince" | "unreportedMicros">;
   /** Undefined on a standalone node. */
   readonly leaderChecks?: Pick<LeaderChecks, "isNeeded" | "confirmQueued"> | undefined;
   /** Deletes a stream that has expired. */
@@ -187,13 +187,15 @@ export class Expiry {
   }
 
   #askForLeader(id: number, end: "idle" | "fixed"): void {
-    const { leaderChecks, meta, failed } = this.#options;
+    const { leaderChecks, meta, outages, failed } = this.#options;
     if (leaderChecks === undefined || this.#confirming.has(id)) return;
     this.#confirming.add(id);
-    const found = () => {
+    const found = (voters: readonly string[]) => {
       const stream = meta.catalogue.stream(id);
       if (stream === undefined || stream.isDeleting) return;
       this.#unavailable.delete(id);
+      // rule expiry-awaits-late-outage: the leader of a moving stream has yet to report the outage of its voters
+      if (end === "idle" && outages.unreportedMicros({ voters, placement: stream.nodes }) > 0) return;
       this.#confirmed.add(id);
       this.#track(stream);
     };

@@ -10,8 +10,8 @@ import type { CatalogueView } from "../catalogue/catalogue.ts";
 
 export interface LeaderChecksOptions {
   readonly meta: { readonly catalogue: CatalogueView };
-  /** Resolves once the stream has a leader. */
-  readonly wake: (id: number) => Promise<void>;
+  /** Resolves with the nodes of the stream's voters, once it has a leader. */
+  readonly wake: (id: number) => Promise<readonly string[]>;
   /** Whether this node has the whole of a closed stream, which it serves without a leader. */
   readonly isClosedHere: (id: number) => boolean;
 }
@@ -37,21 +37,22 @@ export class LeaderChecks {
     return !stream.nodes.some((node) => meta.catalogue.facts.chosen.removed.includes(node));
   }
 
-  /** Fails if the stream needs a leader, and finds none. */
-  async confirm(id: number, end: "idle" | "fixed"): Promise<void> {
+  /** Fails if the stream needs a leader, and finds none. Resolves with the nodes of its voters, if it was asked. */
+  async confirm(id: number, end: "idle" | "fixed"): Promise<readonly string[]> {
     try {
-      if (this.isNeeded(id, end)) await this.#options.wake(id);
+      if (this.isNeeded(id, end)) return await this.#options.wake(id);
     } catch (error) {
       if (this.isNeeded(id, end)) throw error;
     }
+    return [];
   }
 
   /** Like `confirm`, for work in the background. */
-  async confirmQueued(id: number, end: "idle" | "fixed"): Promise<void> {
+  async confirmQueued(id: number, end: "idle" | "fixed"): Promise<readonly string[]> {
     const placement = this.#options.meta.catalogue.nodesOf(id).join();
     const slots = this.#slots.get(placement) ?? new Semaphore(wakesPerPlacementMax);
     this.#slots.set(placement, slots);
     await slots.acquire();
-    await this.confirm(id, end).finally(() => slots.release());
+    return await this.confirm(id, end).finally(() => slots.release());
   }
 }

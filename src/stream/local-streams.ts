@@ -106,8 +106,8 @@ export interface CatalogueCluster extends OutagesCluster {
   readonly renewAtLeader: Renew;
   /** See `Streams.caughtUp`. */
   readonly caughtUp: () => Promise<void>;
-  /** Resolves once a stream has a leader. */
-  readonly wake: (id: number) => Promise<void>;
+  /** Resolves with the nodes of a stream's voters, once it has a leader. */
+  readonly wake: (id: number) => Promise<readonly string[]>;
   /** Whether all nodes can follow a `_meta` that is trimmed. */
   readonly mayTrimCatalogue: () => boolean;
 }

@@ -269,7 +269,7 @@ export class CatalogueNode {
         // Only a recovered stream asks, and none has a pause here.
         caughtUp: async () => {},
         // No only copy is repaired here.
-        wake: async () => {},
+        wake: async () => [],
         propose: (change) => {
           const leader = nodes.find((node) => node.leads(metaGroup) && this.#reaches(node));
           return this.#call(clock, leader, ({ streams }) => streams.meta.append(change));

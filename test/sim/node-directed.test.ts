@@ -1092,3 +1092,38 @@ directed("a node that reaches only a stale replica tells its readers", { voters:
   assert.deepEqual(heartbeats, Array(3).fill({ end: 1n, stale: true }));
   heal();
 });
+
+directed(
+  "a lagging node doesn't give a reused name the consumers of the deleted stream",
+  { voters: 3 },
+  async (stage) => {
+    const { app, scene } = stage;
+    await app.client.stream("s", { codec: text }).append("first");
+    const [leader, follower] = [scene.cluster.machineOf("a"), scene.cluster.machineOf("b")];
+    const { cluster, consumers } = app.client.services;
+    await app.client.stream("s").cursor("c").commit(1);
+    await consumers.setGroup({ stream: "s", group: "g" });
+    await stage.operator.cure();
+    await cluster.transferLeadership({ what: { case: "stream", value: "_consumers" }, to: follower.nodeId });
+    await cluster.transferLeadership({ what: { case: "stream", value: "_meta" }, to: leader.nodeId });
+    await scene.world.sleep(1_000);
+    const heal = cut(stage, [follower], [leader]);
+    await scene.cluster.through(leader.url, async (client) => {
+      await client.stream("s").delete();
+      await client.stream("s").create();
+    });
+
+    const found: unknown[] = [];
+    const ask = (call: (service: typeof consumers) => Promise<unknown>) =>
+      app.attempt(() =>
+        scene.cluster.through(follower.url, async ({ services }) => found.push(await call(services.consumers))),
+      );
+    await Promise.all([
+      ask(async (service) => (await service.getCursor({ stream: "s", cursor: "c" })).cursor),
+      ask(async (service) => (await service.listCursors({ stream: "s" })).cursors[0]),
+      ask(async (service) => (await service.listGroups({ stream: "s" })).groups[0]),
+    ]);
+    assert.deepEqual(found.filter(Boolean), []);
+    heal();
+  },
+);

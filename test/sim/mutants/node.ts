@@ -111,6 +111,18 @@ export const frequent: readonly Mutant[] = [
     instead: "",
     fails: `${directed} > a node that reaches only a stale replica`,
   },
+  {
+    broken: "a lagging node returns the cursor of a deleted stream for its successor",
+    rule: "position-is-of-current-stream",
+    instead: "",
+    fails: `${directed} > a lagging node doesn't give a reused name`,
+  },
+  {
+    broken: "a stream expires before the outage that has stopped its move is reported",
+    rule: "expiry-awaits-late-outage",
+    instead: "",
+    fails: "src/stream/expiry.test.ts > a stream whose move an outage has stopped",
+  },
 ];
 
 /** Faults that repair and recovery once had. They need many seeds. */

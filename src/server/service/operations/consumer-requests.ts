@@ -44,7 +44,32 @@ interface StreamNamed {
   readonly streamId?: bigint | undefined;
 }
 
+/** Runs `work` on the stream that a request names. A stale node may know the name from a deleted stream, so it asks first. */
 export function withNamedStream<T>(
+  api: ApiContext,
+  request: StreamNamed,
+  call: Call,
+  work: (stream: ServedStream) => Promise<T>,
+): Promise<T> {
+  const mayBeOutdated = request.streamId === undefined && openStreams(api).isStale?.();
+  return (mayBeOutdated ? withCurrentStream : withKnownStream)(api, request, call, work);
+}
+
+/** Like `withNamedStream`, for a request that reads a position. No lagging node may return that of a deleted stream. */
+export async function withCurrentStream<T>(
+  api: ApiContext,
+  request: StreamNamed,
+  call: Call,
+  work: (stream: ServedStream) => Promise<T>,
+): Promise<T> {
+  const streams = openStreams(api);
+  const isByName = request.streamId === undefined && streams.has(request.stream);
+  // rule position-is-of-current-stream: a consumer would skip the first records of the new stream
+  if (isByName) await call.race(streams.caughtUp(call, request.stream));
+  return await withKnownStream(api, request, call, work);
+}
+
+function withKnownStream<T>(
   api: ApiContext,
   request: StreamNamed,
   call: Call,
@@ -155,7 +180,7 @@ export async function listConsumers<T>(
   checkStreamName(request.stream, "stream");
   // As in ListStreams, a caller must not learn whether a hidden stream exists.
   if (!isShown(request.stream)) return undefined;
-  return await withNamedStream(api, request, call, ({ id: streamId }) =>
+  return await withCurrentStream(api, request, call, ({ id: streamId }) =>
     atConsumersLeaderIfExists(api, call, list({ ...page, streamId })),
   );
 }

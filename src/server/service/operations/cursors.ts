@@ -35,6 +35,7 @@ import {
   offsetToStore,
   ownerOf,
   subjectsOf,
+  withCurrentStream,
   withNamedStream,
 } from "./consumer-requests.ts";
 
@@ -76,7 +77,7 @@ export async function setCursor(api: ApiContext, request: SetCursorRequest, call
 
 export async function getCursor(api: ApiContext, request: GetCursorRequest, call: Call): Promise<GetCursorResponse> {
   checkConsumerName("cursor", request.cursor);
-  return await withNamedStream(api, request, call, async ({ id: streamId }) => {
+  return await withCurrentStream(api, request, call, async ({ id: streamId }) => {
     const getting = consumerRequest(method.getCursor, request, streamId, async (log) => {
       const cursor = await api.cursors.get(log, { streamId, name: request.cursor });
       return { cursor: cursor && messageOf(cursor) };

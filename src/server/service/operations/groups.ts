@@ -45,6 +45,7 @@ import {
   offsetToStore,
   ownerOf,
   subjectsOf,
+  withCurrentStream,
   withNamedStream,
 } from "./consumer-requests.ts";
 import {
@@ -245,7 +246,7 @@ function hideRoutes({ permissions }: ApiContext, groups: readonly GroupMessage[]
 
 export async function getGroup(api: ApiContext, request: GetGroupRequest, call: Call): Promise<GetGroupResponse> {
   checkConsumerName("group", request.group);
-  return await withNamedStream(api, request, call, async ({ id: streamId }) => {
+  return await withCurrentStream(api, request, call, async ({ id: streamId }) => {
     const getting = consumerRequest(method.getGroup, request, streamId, async (log) => {
       const group = await api.groups.get(log, { streamId, name: request.group });
       return { group: group && messageOf(api, group, call) };

@@ -8,7 +8,7 @@
 import { encodeName } from "../model/name-segment.ts";
 import { streamNameMaxBytes } from "../model/stream-name.ts";
 import { joinable } from "./append/joined-appends.ts";
-import { nextTick, usesTicks } from "./append/ticks.ts";
+import { ticks, usesTicks } from "./append/ticks.ts";
 import type { WriteOptions } from "./append/writer.ts";
 import { createWithinQuota, defaultIdleTtlMs, defaultWriterTimeoutMs, hashOf, readableOf } from "./common/adapters.ts";
 import { json } from "./common/codec.ts";
@@ -103,7 +103,8 @@ const promptBatches = 4;
 
 function atTicks(): WriteOptions {
   let batches = 0;
-  return { contextValues: joinable(), pace: () => (batches++ < promptBatches ? undefined : nextTick()) };
+  const pace = (): Promise<void> | undefined => (batches++ < promptBatches ? undefined : ticks.next(pace));
+  return { contextValues: joinable(), pace };
 }
 
 /** Applications often create a context for each request. */

@@ -92,7 +92,8 @@ test("joined appends outlast a slow upload and slow results, but not silence", o
     }
     const node = { stream: async (_: unknown, signal: AbortSignal) => ({ message: results(signal) }) };
     const join = joinable().get(detourKey) ?? assert.fail();
-    const appends = pausesMs.map(() => join({ node, input: { batch: new Uint8Array(bytes) } } as never));
+    const call = { node, input: { batch: new Uint8Array(bytes) } };
+    const appends = pausesMs.map(() => join(call as never, async (response) => response));
     return (await Promise.allSettled(appends)).map(({ status }) => status).join();
   };
   assert.deepEqual(

@@ -39,6 +39,17 @@ async def test_writers_share_requests_and_store_once_although_responses_are_lost
     assert proxy.losses > 0 and "AppendMany" in proxy.methods
 
 
+def test_the_tick_grows_with_the_busy_writers_and_with_the_round_trip():
+    ticks, writers, lengths = tailrace._ticks.Ticks(), [object() for _ in range(90)], []
+    for window, count in enumerate([8, 20, 90, 1, 1]):
+        for writer in writers[:count] * 2:
+            ticks.note(writer, window * 0.25)
+        lengths.append(round(ticks.length_s * 1000))
+    for _ in range(20):
+        ticks.note_round_trip(0.08)
+    assert (lengths, ticks.length_s) == ([0, 24, 50, 50, 0], 0.05)
+
+
 async def test_an_exception_keeps_the_records_and_ends_the_stream_as_failed(stream):
     with pytest.raises(ZeroDivisionError):
         async with stream.writer() as writer:

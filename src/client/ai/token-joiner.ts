@@ -3,7 +3,7 @@
  * @module
  */
 import type { UIMessageChunk } from "ai";
-import { nextTick } from "../append/ticks.ts";
+import { ticks } from "../append/ticks.ts";
 import { deltaOf, withDelta } from "./chunks.ts";
 import { isEqual } from "./values.ts";
 
@@ -50,7 +50,7 @@ export class TokenJoiner {
 
   async #flushAtTick(): Promise<void> {
     this.#isDue = true;
-    await nextTick();
+    await ticks.next(this);
     this.#isDue = false;
     await this.flush();
   }

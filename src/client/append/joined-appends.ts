@@ -15,8 +15,9 @@ import {
 import { once } from "../common/client.ts";
 import { marked, toRequestError } from "../common/errors.ts";
 import type { Token } from "../common/token.ts";
-import { detourKey, type RoutedCall } from "../transport/detour.ts";
+import { type Detour, detourKey, type RoutedCall } from "../transport/detour.ts";
 import { failureOf, isRenewable } from "../transport/fetch-transport.ts";
+import { ticks } from "./ticks.ts";
 
 /** With the longest names, a request stays below the node's limit. */
 const requestMaxAppends = 150;
@@ -45,8 +46,15 @@ const destinations = new WeakMap<Transport, Destination>();
 
 /** The context for a call of Append that may be joined with others. */
 export function joinable(): ContextValues {
-  return createContextValues().set(detourKey, join);
+  return createContextValues().set(detourKey, timed);
 }
+
+const timed: Detour = async (call, finish) => {
+  const startMs = performance.now();
+  const response = await finish(await join(call));
+  ticks.noteRoundTrip(performance.now() - startMs);
+  return response;
+};
 
 function join(call: RoutedCall): Promise<AppendResponse | undefined> {
   const { node, token } = call;

@@ -16,8 +16,11 @@ export interface RoutedCall {
   readonly signal: AbortSignal | undefined;
 }
 
-/** Resolves with the response's message, or with undefined to have the call sent as usual. */
-export type Detour = (call: RoutedCall) => Promise<object | undefined>;
+/** @param finish Takes the response's message, or undefined to send the call as usual. */
+export type Detour = <Response>(
+  call: RoutedCall,
+  finish: (message: object | undefined) => Promise<Response>,
+) => Promise<Response>;
 
 export const detourKey: ContextKey<Detour | undefined> = { id: Symbol("detour"), defaultValue: undefined };
 
@@ -26,9 +29,9 @@ export function withDetours(node: Transport, tokenOf: (context?: ContextValues) 
     stream: (...call) => node.stream(...call),
     unary(...call) {
       const [method, signal, , , input, context] = call;
-      const answer = context?.get(detourKey)?.({ node, token: tokenOf(context), context, input, signal });
-      if (answer === undefined) return node.unary(...call);
-      return answer.then((message) => {
+      const detour = context?.get(detourKey);
+      if (detour === undefined) return node.unary(...call);
+      return detour({ node, token: tokenOf(context), context, input, signal }, async (message) => {
         if (!isMessage(message, method.output)) return node.unary(...call);
         const none = new Headers();
         return { stream: false, service: method.parent, method, header: none, trailer: none, message };

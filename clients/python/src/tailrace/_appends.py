@@ -8,6 +8,7 @@ import base64
 import contextlib
 import json
 import os
+import time
 from collections.abc import Iterable, Iterator
 
 import httpx
@@ -15,8 +16,8 @@ import httpx
 from ._connections import Post
 from ._errors import Json, StreamNotFoundError, TailraceError
 from ._nodes import PATIENCE_S, Nodes
+from ._ticks import Ticks
 
-_TICK_S = 0.05
 _JOINED_MAX_APPENDS = 150
 _JOINED_MAX_BYTES = 48 << 10
 _IDLE_PRODUCERS_MAX = 1_000
@@ -30,7 +31,7 @@ class Appends:
         self._nodes = nodes
         self._idle_producers: list[tuple[str, int]] = []
         self._last_ids: dict[str, str] = {}
-        self._tick: asyncio.Future[None] | None = None
+        self.ticks = Ticks()
         self._open: list[_Waiting] | None = None
         self._open_bytes = 0
 
@@ -66,13 +67,6 @@ class Appends:
         self.remember(name, response["streamId"])
         return response
 
-    async def next_tick(self) -> None:
-        loop = asyncio.get_running_loop()
-        if self._tick is None or self._tick.done() or self._tick.get_loop() is not loop:
-            self._tick = loop.create_future()
-            loop.call_later(_TICK_S, self._tick.set_result, None)
-        await asyncio.shield(self._tick)
-
     async def send_joined(self, request: Json) -> Json:
         """Joins the appends of one turn of the event loop. One that fails there is retried by itself."""
         size = sum(len(record["value"]) + 16 for record in request["records"])
@@ -84,7 +78,10 @@ class Appends:
         result: asyncio.Future[Json | None] = asyncio.get_running_loop().create_future()
         self._open.append((request, result))
         self._open_bytes += size
-        return await result or await self._nodes.call("LogService/Append", request)
+        begin = time.monotonic()
+        response = await result or await self._nodes.call("LogService/Append", request)
+        self.ticks.note_round_trip(time.monotonic() - begin)
+        return response
 
     async def _send_all(self, appends: list[_Waiting]) -> None:
         if self._open is appends:

@@ -142,7 +142,7 @@ class Writer:
                 while not self.close_reason:
                     await self._has_work.wait()
                     if producer["sequence"] > 0 and not self._closing and self._buffer_bytes < _BUFFER_MAX_BYTES:
-                        await self._appends.next_tick()
+                        await self._appends.ticks.next(self)
                     if self._error:
                         raise self._error
                     values, self._buffer, self._buffer_bytes = self._buffer, [], 0

@@ -59,11 +59,38 @@ describe("the audit stream", () => {
     await nextIteration();
     await clock.pass(10_000);
     stream.add("d");
-    await nextIteration();
+    await clock.pass(1_000);
     assert.deepEqual(stored, ["a", "b", "c", "d"]);
     // The first append took the queued entry. Its retry is identical.
     assert.deepEqual(sent, ["1/0: a", "1/0: a", "2/0: a", "2/1: b,c", "2/2: d"]);
     assert.equal(stream.dropped, 0);
+  });
+
+  test("gets a lone entry at once, and frequent entries once a second", async () => {
+    const batches: number[] = [];
+    const { clock, stream } = streamOf(async (payload) => void batches.push(entriesIn(payload).length));
+    stream.add("lone");
+    assert.deepEqual(batches, [1]);
+    for (let ms = 0; ms < 6_000; ms += 25) {
+      await nextIteration();
+      await clock.pass(25);
+      stream.add("frequent");
+    }
+    assert.deepEqual(batches.slice(-3), [40, 40, 40]);
+  });
+
+  test("gets a full batch at once, and the collected entries when the node stops", async () => {
+    const { stream, stored } = limitedStream(defaultLimits);
+    stream.add("first");
+    await nextIteration();
+    for (let count = 0; count < 100; count++) stream.add("burst");
+    await nextIteration();
+    assert.equal(stored.length, 101);
+    stream.add("last but one");
+    await nextIteration();
+    stream.add("last");
+    await stream.close(10_000);
+    assert.equal(stored.length, 103);
   });
 
   test("continues after a recovery has lost its last batches, even while it closes", async () => {

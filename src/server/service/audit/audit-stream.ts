@@ -1,6 +1,7 @@
 /**
  * Appends this node's audit entries to the stream `_audit`, in the background and in order. The queue is bounded: if
  * appends keep failing for a long time, later entries reach only the node's log.
+ * No caller waits for an entry, so frequent ones are collected, and share a commit.
  * @module
  */
 import type { Logger } from "pino";
@@ -16,6 +17,9 @@ export const queueMaxLength = 4 << 20;
 const batchMaxEntries = 100;
 /** Pause after a failed append. */
 const retryAfterMs = 1_000;
+/** After an append, later entries wait this long for each of its entries. So batches grow from ten entries a second on. */
+const collectMsPerEntry = 100;
+const collectMaxMs = 1_000;
 
 /**
  * The limits on the size of one append. An append that exceeds one of them is split. An append that hits any other
@@ -68,6 +72,7 @@ export class AuditStream {
     this.#queue.push(entry);
     this.#queuedLength += entry.length;
     if (!this.#isRunning) this.#running = this.#run();
+    else if (this.#queue.length === batchMaxEntries && !this.#isFailing) this.#waker.wake();
   }
 
   /** Accepts no more entries. Resolves when the queued ones are stored, or after `maxMs`. */
@@ -91,7 +96,7 @@ export class AuditStream {
       let outcome = await this.#append(entries);
       while (outcome === "failed") {
         if (this.#isClosed) return;
-        await this.#pause();
+        await this.#pause(retryAfterMs);
         // Retry with the same entries, because the failed append may have stored them.
         outcome = await this.#append(entries);
       }
@@ -109,7 +114,9 @@ export class AuditStream {
       }
       this.#queue.splice(0, entries.length);
       for (const { length } of entries) this.#queuedLength -= length;
+      const isBehind = entries.length === count || this.#queue.length >= batchMaxEntries;
       count = Math.min(2 * count, batchMaxEntries);
+      if (!isBehind && !this.#isClosed) await this.#pause(Math.min(entries.length * collectMsPerEntry, collectMaxMs));
     }
     this.#isRunning = false;
   }
@@ -142,8 +149,8 @@ export class AuditStream {
     return "stored";
   }
 
-  async #pause(): Promise<void> {
-    const timer = this.#options.clock.after(retryAfterMs, this.#waker.wake);
+  async #pause(ms: number): Promise<void> {
+    const timer = this.#options.clock.after(ms, this.#waker.wake);
     await this.#waker.sleep();
     timer.cancel();
   }

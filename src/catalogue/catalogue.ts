@@ -108,6 +108,13 @@ export class Catalogue {
     return this.#uncommitted.some(({ change }) => change?.kind === "deleted" && change.id === id);
   }
 
+  /** Whether a recovery has given up copies of the stream, or an uncommitted change does so. */
+  mayBeRecovered(id: number): boolean {
+    const recovers = ({ change }: ReadChange) =>
+      change?.kind === "placed" && change.placements.some((placed) => placed.id === id && placed.soleVoter);
+    return this.#byId.get(id)?.soleVoter !== undefined || this.#uncommitted.some(recovers);
+  }
+
   /** The names that uncommitted changes create. */
   uncommittedNames(): string[] {
     return this.#uncommitted

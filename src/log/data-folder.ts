@@ -318,7 +318,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
     return { log, made };
   }
 
-  async remove(group: number): Promise<void> {
+  async remove(group: number, { mayWait = false } = {}): Promise<void> {
     const log = this.#existing(group);
     const what = `Cannot use the stream with id ${group}`;
     const why = "it was deleted";
@@ -326,11 +326,12 @@ class OpenFolder implements RepairableFolder, JournalHost {
     try {
       await log.close(new TailraceError("stream_not_found", { what, why, todo }));
       // rule record-deletion-before-removal: if the files went first, a crash could leave a group without its data
-      await this.#writeDeletion(log);
+      await this.#writeDeletion(log, mayWait && !log.mayHaveFiles);
     } catch (error) {
       log.reopen();
       throw error;
     }
+    if (!log.mayHaveFiles) return;
     const folder = `${this.#context.groupsFolder}/${group}`;
     await this.#context.handles.removeFolder(folder, () => removeGroup(this.#options.disk, this.#options.path, group));
   }
@@ -521,7 +522,10 @@ class OpenFolder implements RepairableFolder, JournalHost {
   }
 
   /** Records the deletion of a group, and drops the group from memory before any other code runs. */
-  #writeDeletion(log: JournaledLog): Promise<void> {
+  #writeDeletion(log: JournaledLog, mayWait: boolean): Promise<void> {
+    if (mayWait) {
+      return new Promise((resolve) => this.#journal.beforeNextFrame(() => resolve(this.#writeDeletion(log, false))));
+    }
     const add = (frame: FrameBuilder) => addRecords(frame, log.state, [{ kind: RecordKind.gone, bodyBytes: 0 }]);
     return writeUrgent(this.#journal, add, () => {
       // rule drop-group-at-once: if the drop came any later, the journal's next snapshot could bring the group back
@@ -549,6 +553,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
 
   async #close(): Promise<void> {
     const logs = [...this.#logs.values()];
+    this.#journal.stopDeferring();
     try {
       await Promise.all([this.#purge.stop(), this.#reclamation.stop()]);
       for (const log of logs) await log.idle();

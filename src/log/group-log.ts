@@ -175,6 +175,12 @@ export class JournaledLog implements GroupLog {
     return this.segments.storedBytes + this.state.unflushed.bytes;
   }
 
+  get mayHaveFiles(): boolean {
+    const { hasFiles, generation, corruption } = this.state;
+    // The files of an earlier generation may be left.
+    return this.segments.mayHaveFolder || hasFiles || generation > 0 || corruption !== undefined;
+  }
+
   get dataFolder(): string {
     const { groupsFolder } = this.#context;
     return groupsFolder.slice(0, groupsFolder.lastIndexOf("/"));

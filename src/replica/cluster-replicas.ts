@@ -383,7 +383,7 @@ export class ClusterReplicas implements Replicas {
     // Wait for other work on this log, but ignore its failure: the removal may succeed even if the disk was too full
     // for that work.
     await this.#busy.get(group)?.catch(() => {});
-    if (folder.log(group) !== undefined) await folder.remove(group);
+    if (folder.log(group) !== undefined) await folder.remove(group, { mayWait: true });
   }
 
   /**

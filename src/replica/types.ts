@@ -93,7 +93,14 @@ export interface ReplicaStatus {
 /** The facts about a replica's log that need no commit. */
 export type ReplicaStorage = Pick<
   GroupLog,
-  "base" | "durableEnd" | "storedBytes" | "segmentSizes" | "corruption" | "dataFolder" | "rejectIfIncomplete"
+  | "base"
+  | "durableEnd"
+  | "storedBytes"
+  | "segmentSizes"
+  | "corruption"
+  | "dataFolder"
+  | "rejectIfIncomplete"
+  | "mayHaveFiles"
 >;
 
 /**

@@ -578,18 +578,22 @@ export class LocalStreams implements Streams<LocalStream> {
       // rule close-in-every-cluster: a stream without a placement has a leader, too
       const mustClose = !logs.isStandalone || stream.log.stored.nodes.length > 0;
       let closedEnd = 0;
-      if (mustClose) {
+      // rule only-final-close-skips-deleting: after a recovery, this copy may have a close that the stream has lost
+      const isFinal = stream.closed && !this.#meta.catalogue.mayBeRecovered(id);
+      if (!mustClose) stream.log.markDeleting(true);
+      else if (!isFinal) {
         // Append this only once: a deletion is retried for as long as some of the stream's nodes are down.
         if (!stream.log.stored.isDeleting) await this.#meta.append({ kind: "deleting", id });
         // rule open-stream-needs-its-leader: nodes with an old catalogue would acknowledge appends to it
         if (!stream.closed) closedEnd = await logs.close(id);
-      } else stream.log.markDeleting(true);
+      }
       await this.endDeletion(id, closedEnd);
     } catch (error) {
       if (!stream.log.stored.isDeleting) stream.log.markDeleting(false);
       throw explainNoSpace(error, `Cannot delete stream "${name}"`, { stream: name });
     }
-    await this.#removals.get(id);
+    // Without files, the removal frees no space, and waits for another write to the journal.
+    if (logs.isStandalone || stream.log.replica?.storage.mayHaveFiles) await this.#removals.get(id);
   }
 
   /** Applies a change of the catalogue to this node. */

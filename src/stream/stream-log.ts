@@ -418,6 +418,7 @@ export class StreamLog implements GroupMachine, CountedLog {
     if (replica?.isLoaded === false) await replica.ready()?.catch(() => {});
     const list = this.#machine?.facts.archive;
     const released = replica?.isLoaded && list && archive?.release(replica, list);
+    if (this.#replica?.storage.mayHaveFiles === false) this.context.usage.count(this, 0);
     if (this.#replica !== undefined || logs.isHere(this.stored.id)) await logs.remove(this.stored.id);
     this.context.usage.count(this, 0);
     this.forgetProducers();

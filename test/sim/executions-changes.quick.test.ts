@@ -222,6 +222,33 @@ describe("a group that is deleted", () => {
     assert.deepEqual(await labels(again.log), ["a", "b"]);
   });
 
+  execution(
+    "may wait for the next frame, a second or the stop, if it has no files",
+    async (machine, next) => {
+      const { folder, log } = await machine.open();
+      await Promise.all([append(log, "a"), append(machine.logOf(folder, 2), "b")]);
+      const { frames } = folder.metrics;
+      const removal = watch(folder.remove(2, { mayWait: true }));
+      await machine.pass(900);
+      assert.equal(removal.outcome, "waits");
+      if (next === "an append") await append(log, "c");
+      if (next === "the stop") await folder.close();
+      await machine.pass(next === "a second" ? 200 : 1);
+      assert.deepEqual([removal.outcome, folder.metrics.frames - frames], ["done", 1]);
+      machine.powerCut(nothingSurvives);
+      assert.deepEqual([...(await machine.open()).folder.groups()], [1]);
+    },
+    { variants: ["an append", "a second", "the stop"] },
+  );
+
+  execution("doesn't wait if it has files", async (machine) => {
+    const { folder, log } = await machine.open();
+    await append(log, "a", large);
+    const removal = watch(folder.remove(1, { mayWait: true }));
+    await machine.pass(500);
+    assert.deepEqual([removal.outcome, await names(machine, `${dataFolder}/groups`)], ["done", []]);
+  });
+
   execution("is gone once its record is durable, whatever files remain", async (machine) => {
     const { folder, disk, log } = await machine.open();
     await append(log, "a", large);

@@ -7,6 +7,7 @@ import { lifecycleSimulation } from "../../src/sim/catalogue/simulation.ts";
 import { outcomeOf, progressMs, runWorld, wait } from "../../src/sim/catalogue/world.ts";
 import { metaGroup } from "../../src/stream/meta-log.ts";
 import { payloadOf } from "../support/streams.ts";
+import { leaderOf, processOf } from "./support/catalogue-world.ts";
 import { randomRuns } from "./support/random-runs.ts";
 
 const timeout = 1_200_000;
@@ -107,6 +108,27 @@ test("an open stream is not deleted while its leader is out of reach, and still 
     cluster.isolate(holder);
     const deleted = await outcomeOf(cluster.world, cluster.leader.streams.delete(name, id));
     assert.deepEqual([deleted === id, await cluster.accepts(holder, id)], [false, true]);
+  }));
+
+test("a closed stream is deleted by one change of the catalogue, unless a recovery may have lost its close", () =>
+  Directed.run(1, async (cluster) => {
+    const { streams, folder } = cluster.leader;
+    const changes: number[] = [];
+    for (const recovery of ["none", "uncommitted", "committed"]) {
+      const { stream } = await streams.create(recovery, { replicationFactor: 3 });
+      const { id } = stream;
+      const leader = await leaderOf(cluster.world, id);
+      await processOf(leader).streams.get(recovery).append(payloadOf("a"), { close: "done" });
+      await cluster.until(() => stream.closed);
+      const before = folder.log(metaGroup)?.end.index ?? 0;
+      const soleVoter = { replica: "", endIndex: 0, number: 1 };
+      const placements = [{ id, nodes: stream.log.stored.nodes, ...(recovery !== "none" && { soleVoter }) }];
+      const placed = streams.meta.append({ kind: "placed", placements });
+      await (recovery === "committed" ? placed : wait(cluster.world, 0));
+      await streams.delete(recovery, id);
+      changes.push((folder.log(metaGroup)?.end.index ?? 0) - before - 1);
+    }
+    assert.deepEqual(changes, [1, 2, 2]);
   }));
 
 test("a node that restarts with an outdated catalogue doesn't create a deleted stream again", async () => {

@@ -347,6 +347,8 @@ class MemoryLog implements GroupLog {
     return positionAfter(this.batches, this.#commitIndex);
   }
 
+  readonly mayHaveFiles = true;
+
   get storedBytes(): number {
     return bytesOf(this.#kept());
   }

@@ -14,7 +14,7 @@
 import { assert } from "../../base/assert.ts";
 import { roundUp } from "../../base/bytes.ts";
 import { asError } from "../../base/thrown.ts";
-import type { Clock } from "../../host/clock.ts";
+import type { Clock, Timer } from "../../host/clock.ts";
 import type { Hash } from "../../host/hash.ts";
 import { NoSpaceError } from "../../model/disk-errors.ts";
 import { FrameKind, frameHeader } from "../format/format.ts";
@@ -77,6 +77,9 @@ export interface JournalContext extends RingContext {
 /** A snapshot of more than this many `journalUnitBytes` takes several syncs to allocate. */
 const largeSnapshotUnits = 4;
 
+/** The longest time for which deferred records wait for a frame. */
+const deferredMaxMs = 1_000;
+
 /** Writes frames to the ring. */
 export class Journal {
   readonly #context: JournalContext;
@@ -92,6 +95,10 @@ export class Journal {
   readonly #readyFirst = new Set<Contributor>();
   /** Contributors of the next frame that are neither written nor rejected yet. */
   #unsettled: readonly Contributor[] = [];
+  /** The callbacks of `beforeNextFrame`, at most one for each log. */
+  #deferred: (() => void)[] = [];
+  #deferredTimer: Timer | undefined;
+  #mayDefer = true;
   /** Called when an urgent contributor arrives while a file is being reclaimed. */
   #onUrgent: (() => void) | undefined;
   /** A step of a purge, which waits for the current frame. */
@@ -148,6 +155,27 @@ export class Journal {
   submitFirst(contributor: Contributor): void {
     this.#readyFirst.add(contributor);
     this.#scheduleWrite();
+  }
+
+  /** Calls `submit` just before the next frame is built, so that records that nobody waits for cost no sync. */
+  beforeNextFrame(submit: () => void): void {
+    this.#deferred.push(submit);
+    // A reclamation may be waiting for these records.
+    if (!this.#mayDefer || this.#onUrgent) this.#submitDeferred();
+    else this.#deferredTimer ??= this.#context.clock.after(deferredMaxMs, () => this.#submitDeferred());
+  }
+
+  /** Precedes `close`. */
+  stopDeferring(): void {
+    this.#mayDefer = false;
+    this.#submitDeferred();
+  }
+
+  #submitDeferred(): void {
+    if (this.#deferred.length === 0) return;
+    this.#deferredTimer?.cancel();
+    this.#deferredTimer = undefined;
+    for (const submit of this.#deferred.splice(0)) submit();
   }
 
   /** All frames below this number are synced. */
@@ -355,6 +383,8 @@ export class Journal {
   async #writeAll(): Promise<void> {
     while (this.#hasWork) {
       if (this.#failure) throw this.#failure;
+      // rule deferred-records-share-frames: otherwise each deletion would cost a sync
+      this.#submitDeferred();
       if (this.#step) {
         await this.#step();
         continue;
@@ -644,6 +674,7 @@ export class Journal {
     });
     end.catch(() => {});
     while (!isDone) {
+      this.#submitDeferred();
       if (await this.#writeUrgent([...this.#ready])) continue;
       // No space is left for urgent records. Reject them: reclamation may depend on them, so waiting could deadlock.
       this.#reject(

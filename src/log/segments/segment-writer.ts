@@ -58,6 +58,7 @@ export class SegmentWriter {
       // segment here would delay other flushes.
       if (sealed.indexChanged) await sealed.writeIndexFile();
     }
+    this.#segments.mayHaveFolder = true;
     if (!this.#foldersMade) await disk.makeFolder(this.#segments.folder);
     this.#segments.begin(firstIndex);
   }

@@ -19,6 +19,8 @@ export class Segments {
   #segments: Segment[] = [];
   /** Cached, because each append asks for it. */
   #storedBytes: number | undefined;
+  /** Set before the folder is created, so also after a first flush that has failed. */
+  mayHaveFolder = false;
 
   /** @param found First index and size of each existing segment, in order. */
   constructor(group: number, folder: string, found: readonly SegmentSize[], context: SegmentContext) {
@@ -33,6 +35,7 @@ export class Segments {
     const group = this.#group;
     this.leave();
     this.#folder = folder;
+    this.mayHaveFolder ||= found.length > 0;
     this.#segments = found.map((segment) => new Segment(folder, { group, ...segment }, this.#context, this));
     this.resized();
   }

@@ -192,6 +192,8 @@ export interface GroupLog {
   readonly note: Uint8Array;
   /** Bytes of all batches, headers included, in segments and in the journal. */
   readonly storedBytes: number;
+  /** False if the log has never left the journal. */
+  readonly mayHaveFiles: boolean;
   /** Describes the log's corruption, if any. A corrupt log rejects appends, and reads stop at the corrupt batch. */
   readonly corruption: string | undefined;
   /** The path of the data folder that has the log. */
@@ -481,8 +483,11 @@ export interface DataFolder {
    * @throws {NoSpaceError} The disk is full. The old log is unchanged.
    */
   rebuild(group: NewGroup, why?: string, options?: { readonly quarantines?: boolean }): Promise<GroupLog>;
-  /** Deletes a group and its files. Resolves when the deletion is durable and the files are removed. */
-  remove(group: number): Promise<void>;
+  /**
+   * Deletes a group and its files. Resolves when the deletion is durable and the files are removed.
+   * @param options.mayWait The deletion of a log without files waits up to a second, to share another write's sync.
+   */
+  remove(group: number, options?: { readonly mayWait?: boolean }): Promise<void>;
   /**
    * Checks the synced frames of the journal while the folder is in use.
    * @param pace Gets the size of each frame, and may delay the check.

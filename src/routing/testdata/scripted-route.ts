@@ -225,6 +225,7 @@ export class ScriptedGroup {
           return never();
         },
         storedBytes: 0,
+        mayHaveFiles: false,
         corruption: undefined,
         dataFolder: "/data",
         segmentSizes: never,

@@ -57,6 +57,18 @@ export const lifecycle: Mutants = {
       fails: `${directed} > an open stream is not deleted`,
     },
     {
+      broken: "an open stream is deleted in one step, like a closed one",
+      rule: "only-final-close-skips-deleting",
+      instead: "const isFinal = true;",
+      fails: `${directed} > an open stream is not deleted`,
+    },
+    {
+      broken: "a close that a recovery may have lost counts as final",
+      rule: "only-final-close-skips-deleting",
+      instead: "const isFinal = stream.closed;",
+      fails: `${directed} > a closed stream is deleted by one change`,
+    },
+    {
       broken: "a starting node creates the log of a stream that it has deleted",
       rule: "create-after-catch-up",
       instead: "",

@@ -719,6 +719,12 @@ export const log: Mutants = {
       runs: { seeds: 1000 },
     },
     {
+      broken: "a deletion that may wait gets a frame of its own",
+      rule: "deferred-records-share-frames",
+      instead: "",
+      fails: "test/sim/executions-changes.quick.test.ts > may wait for the next frame",
+    },
+    {
       broken: "recovery brings a deleted group back",
       rule: "forget-deleted-groups",
       before: "if (record.kind === RecordKind.gone) return;",

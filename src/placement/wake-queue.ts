@@ -13,7 +13,7 @@ export interface WakeQueueOptions {
   /** Whether a wake can succeed now. */
   readonly canWake: (group: number) => boolean;
   /** Resolves when the group has a leader. Must settle in a bounded time. */
-  readonly wake: (group: number) => Promise<void>;
+  readonly wake: (group: number) => Promise<unknown>;
 }
 
 /** Maximum number of concurrent wakes. */

@@ -231,12 +231,27 @@ export class PageStream<In, Out = In> {
    * @param options Added to the settings of the handle.
    * @throws {RequestError} with the reason STREAM_EXISTS if you pass `options`, and the stream has other settings.
    */
-  async create(options?: StreamOptions): Promise<void> {
+  create(options?: StreamOptions): Promise<void> {
+    return this.#create(options);
+  }
+
+  /** Like `create`, with a limit on the wait for an overloaded cluster. Resolves with the stream's id. @internal */
+  static async create<In, Out>(
+    stream: PageStream<In, Out>,
+    options: StreamOptions | undefined,
+    overloadMaxMs: number | undefined,
+  ): Promise<bigint | undefined> {
+    await stream.#create(options, overloadMaxMs);
+    return stream.#streamId;
+  }
+
+  async #create(options: StreamOptions | undefined, overloadMaxMs?: number): Promise<void> {
     const { client, name, closed } = this.#context;
     const settings = options ? Object.assign({}, this.#context.settings, settingsOf(options)) : this.#settings;
     const { signal, stop } = closed.listen();
     try {
-      this.#streamId = (await whenAnswered(() => createChecked(client, name, settings, { signal }), signal)).stream?.id;
+      const send = () => createChecked(client, name, settings, { signal });
+      this.#streamId = (await whenAnswered(send, signal, false, overloadMaxMs)).stream?.id;
       this.#settings = settings;
     } catch (error) {
       const { detail } = toRequestError(error);
@@ -293,9 +308,10 @@ export class PageStream<In, Out = In> {
 }
 
 /** Does nothing if the stream doesn't exist. @throws {RequestError} */
-export async function deleteByName({ streams }: TailraceClient, name: string): Promise<void> {
+export async function deleteByName({ streams }: TailraceClient, name: string, knownId?: bigint): Promise<void> {
   const options = { timeoutMs: changeMaxMs };
-  await byId((streamId) => whenAnswered(() => streams.deleteStream({ name, streamId }, options))).catch(unlessDeleted);
+  const send = (streamId: bigint) => whenAnswered(() => streams.deleteStream({ name, streamId }, options));
+  await (knownId ? send(knownId) : byId(send)).catch(unlessDeleted);
 }
 
 const inTime = { timeoutMs: responseMaxMs };

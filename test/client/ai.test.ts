@@ -219,7 +219,7 @@ test("an answer that was trimmed is gone, but its chat is not", async () => {
   assert.match(String(chat.error), /This answer/);
   model.close();
   await Promise.all([ended, ...work]);
-  assert.deepEqual(await resumed(await load()), ["abandoned", "q", ""]);
+  assert.deepEqual(await resumed(await load()), ["ready", "q", "a"]);
 });
 
 test("a quota is reported during an answer, and before the model is called", async () => {

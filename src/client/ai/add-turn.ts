@@ -7,7 +7,7 @@
 import type { UIMessage } from "ai";
 import type { Holding } from "./admission.ts";
 import type { AnswerWriter } from "./answer-writer.ts";
-import { ChatError, tooLarge } from "./chat-error.ts";
+import { ChatError, toChatError, tooLarge } from "./chat-error.ts";
 import type { ChatLog, StoredEntry } from "./chat-log.ts";
 import { fold, type Turn, unmovedTurn } from "./chat-state.ts";
 import { type Change, type Entry, type Header, titleOf } from "./entries.ts";
@@ -25,6 +25,8 @@ export interface TurnOptions {
   readonly needsOwnAnswer: boolean;
   /** Undefined if the page is trusted. */
   readonly seed: (() => Promise<readonly UIMessage[]>) | undefined;
+  /** Whether the turn may be decided before the log is read. It may then be decided for a repeated request too. */
+  readonly mayGuess: boolean;
   /** If it returns a function, that makes the turn's record, and earlier answers keep their streams. */
   readonly formatOf?: ((log: ChatLog) => RecordOf | undefined) | undefined;
 }
@@ -63,6 +65,8 @@ export function addTurn(chat: StoredChat, request: TurnRequest, options: TurnOpt
     }
     const recordOf = options.formatOf?.(log);
     const previous = unmovedTurn(log.state)?.answerId;
+    // An overloaded cluster must reject the question before it changes anything. At a quota, the move makes room.
+    if (previous !== undefined) await writer.create().catch(unlessQuota);
     if (previous !== undefined && isRunning) return await chat.stop(previous).then(() => false as const);
     if (previous !== undefined && !recordOf && !isNew) {
       if (await chat.appendAnswer(log, state)) await chat.discard(chat.answerName(previous));
@@ -82,11 +86,11 @@ type Decision = { readonly record: StoredEntry; readonly messages: readonly UIMe
 export function addOnce(
   chat: StoredChat,
   request: TurnRequest,
-  { writer, needsOwnAnswer }: TurnOptions,
+  { writer, needsOwnAnswer, mayGuess }: TurnOptions,
   decide: (log: ChatLog) => Decision | Promise<Decision>,
 ): Promise<AddedTurn> {
   const { answerId } = writer;
-  return chat.withLog<AddedTurn>(async (log) => {
+  const add = async (log: ChatLog): Promise<AddedTurn | false> => {
     const named = log.state.turns.find((turn) => turn.answerId === answerId);
     const repeated = named ?? (needsOwnAnswer ? undefined : repeatedTurn(log.state, request));
     const decision = repeated ?? (await decide(log));
@@ -95,13 +99,18 @@ export function addOnce(
     // The answer exists before a page can learn of it, so the writer timeout covers a crash at any later point.
     await writer.create();
     return (await chat.append(log, record, { messages })) && { answerId, tab: request.tab, asked: promptOf(messages) };
-  });
+  };
+  return chat.withLog(add, mayGuess ? () => chat.logSeenAt(request.seen) : undefined);
 }
 
 export function checkSize({ options }: StoredChat, log: ChatLog, record: StoredEntry): void {
   const { chatMaxBytes = defaultChatMaxBytes } = options;
   const freeBytes = chatMaxBytes - log.bytes;
   if (jsonBytesOf(record) > freeBytes) throw tooLarge(chatMaxBytes, { isFull: freeBytes < shortTurnBytes });
+}
+
+function unlessQuota(error: unknown): void {
+  if (toChatError(error).reason !== "quota") throw error;
 }
 
 /** Whether the change only drops answers and later turns, and leaves its question as it is. */

@@ -4,6 +4,8 @@
  */
 
 import type { UIMessageChunk } from "ai";
+import { toCloseReason } from "../../wire/close-reason.ts";
+import type { AppendResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { joinable } from "../append/joined-appends.ts";
 import { keepAlive, keepAliveAfterMs } from "../append/keep-alive.ts";
 import { usesTicks } from "../append/ticks.ts";
@@ -11,11 +13,11 @@ import { createWithinQuota, defaultIdleTtlMs, defaultWriterTimeoutMs } from "../
 import { text } from "../common/codec.ts";
 import { isDeletion, toRequestError } from "../common/errors.ts";
 import { either, pause } from "../common/retry.ts";
-import type { PageStream } from "../stream.ts";
+import { PageStream } from "../stream.ts";
 import { ChatError, tooLarge } from "./chat-error.ts";
-import { isTransient } from "./chunks.ts";
+import { CompactChunks, deltaOf, isTransient } from "./chunks.ts";
 import { split } from "./pieces.ts";
-import { defaultChatMaxBytes, type StoredChat } from "./stored-chat.ts";
+import { defaultChatMaxBytes, type OwnAnswer, type StoredChat } from "./stored-chat.ts";
 import { TokenJoiner } from "./token-joiner.ts";
 import { bytesOf } from "./values.ts";
 
@@ -39,22 +41,30 @@ interface WriteOptions {
 const abortGraceMs = 1_000;
 /** Expiry has a tolerance of 10%, and must not delete an abandoned answer before its chat. */
 const lifetimeFactor = 1.2;
+/** A larger answer is read back for its move, so that it isn't held while the model runs. */
+const keptMaxBytes = 1 << 20;
 
 export class AnswerWriter {
   readonly answerId: string;
   /** Whether the answer has chunks that only its stream keeps. */
   hasTransient = false;
   isCreated = false;
+  streamId: bigint | undefined;
+  /** Set if the stream is closed, and has all chunks of this writer, unless they are too large to keep. */
+  own: OwnAnswer | undefined;
+  readonly #overloadMaxMs: number | undefined;
   readonly #chat: StoredChat;
   readonly #options: WriterOptions;
   readonly #stream: PageStream<string>;
   readonly #waiting = new AbortController();
 
-  constructor(chat: StoredChat, answerId: string, options: WriterOptions) {
+  /** @param overloadMaxMs How long the creation may wait for an overloaded cluster. */
+  constructor(chat: StoredChat, answerId: string, options: WriterOptions, overloadMaxMs?: number) {
     const { tailrace, idleTtlMs = defaultIdleTtlMs } = chat.options;
     const { writerTimeoutMs = defaultWriterTimeoutMs } = options;
     const settings = { codec: text, contentType: "application/json", idleTtlMs, writerTimeoutMs };
     this.answerId = answerId;
+    this.#overloadMaxMs = overloadMaxMs;
     this.#chat = chat;
     this.#options = options;
     this.#stream = tailrace.stream(chat.answerName(answerId), settings);
@@ -64,10 +74,11 @@ export class AnswerWriter {
   async create(): Promise<void> {
     if (this.isCreated) return;
     const { tailrace, idleTtlMs = defaultIdleTtlMs } = this.#chat.options;
-    await this.#stream.create({ idleTtlMs: Math.ceil(idleTtlMs * lifetimeFactor) }).catch((error: unknown) => {
+    const create = (given?: { idleTtlMs: number }) => PageStream.create(this.#stream, given, this.#overloadMaxMs);
+    this.streamId = await create({ idleTtlMs: Math.ceil(idleTtlMs * lifetimeFactor) }).catch((error: unknown) => {
       const { reason, detail } = toRequestError(error);
       if (reason !== "STREAM_EXISTS" && detail?.field !== "settings.idle_ttl_s") throw error;
-      return createWithinQuota(this.#stream, idleTtlMs);
+      return createWithinQuota({ create }, idleTtlMs);
     });
     this.isCreated = true;
     const { signal } = this.#waiting;
@@ -84,7 +95,20 @@ export class AnswerWriter {
     const maxBytes = Math.max(this.#chat.options.chatMaxBytes ?? 0, defaultChatMaxBytes);
     const { batchIntervalMs } = this.#options;
     const joins = usesTicks(this.#options);
-    const writable = this.#stream.writable(joins ? { contextValues: joinable() } : { batchIntervalMs });
+    let compact: CompactChunks | undefined = new CompactChunks();
+    let records = 0;
+    const onClosed = ({ closeReason, nextOffset, streamId }: AppendResponse) => {
+      if (compact === undefined || Number(nextOffset) !== records) return;
+      const answer = { chunks: compact.chunks, closeReason: toCloseReason(closeReason) };
+      this.own = { answerId: this.answerId, streamId, answer };
+    };
+    /** Other chunks than tokens come in bursts, and the last burst ends with the close. */
+    let burst: Promise<void> | undefined;
+    const endBurst = () => {
+      burst = undefined;
+    };
+    const pacing = joins ? { contextValues: joinable() } : { batchIntervalMs };
+    const writable = this.#stream.writable({ ...pacing, pace: () => burst, onClosed });
     const writer = writable.getWriter();
     const failed = new AbortController();
     const fail = (error: unknown) => failed.abort(error);
@@ -100,12 +124,17 @@ export class AnswerWriter {
       bytes += bytesOf(json);
       if (bytes > maxBytes) throw tooLarge(maxBytes);
       this.hasTransient ||= isTransient(chunk);
+      if (bytes > keptMaxBytes) compact = undefined;
+      // The model may change its chunk later, and JSON drops some values.
+      compact?.add(JSON.parse(json));
       const parts = options.maySplit ? split(chunk, json) : [chunk];
+      records += parts.length;
       await Promise.all(parts.map((part) => writer.write(part === chunk ? json : JSON.stringify(part))));
     };
     const joiner = new TokenJoiner((chunk) => write(chunk).catch(fail));
     try {
       for await (const chunk of withMessageId(chunksUntil(ended, await answer(model.signal)), options)) {
+        if (deltaOf(chunk) === undefined) burst ??= nextTask().then(endBurst);
         await (joins ? joiner.add(chunk) : write(chunk).catch(fail));
         if (chunk.type === "error") fail(new ChatError("failed", { message: chunk.errorText }));
         if (chunk.type === "abort") fail(new ChatError("failed", { message: "The model was aborted" }));
@@ -124,6 +153,12 @@ export class AnswerWriter {
       ended.removeEventListener("abort", abortModel);
     }
   }
+}
+
+/** Resolves after all pending microtasks. Unlike a timer, `setImmediate` adds no millisecond. */
+function nextTask(): Promise<void> {
+  const { setImmediate = setTimeout } = globalThis as { setImmediate?: (callback: () => void) => unknown };
+  return new Promise((resolve) => setImmediate(resolve));
 }
 
 async function* chunksUntil(signal: AbortSignal, chunks: Chunks): AsyncGenerator<UIMessageChunk> {

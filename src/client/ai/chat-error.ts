@@ -1,6 +1,6 @@
 import { Code } from "@connectrpc/connect";
 import { isQuotaLimit } from "../../model/quota-limits.ts";
-import { isDeletion, RequestError } from "../common/errors.ts";
+import { isDeletion, isOverload, RequestError } from "../common/errors.ts";
 
 export type ChatErrorReason =
   | "failed"
@@ -27,10 +27,16 @@ const reasons: Record<ChatErrorReason, readonly [status: number, message: string
 export class ChatError extends Error {
   override readonly name = "ChatError";
   readonly reason: ChatErrorReason;
+  /** Set if an overloaded cluster has rejected the question. The time after which to ask again. */
+  readonly retryAfterMs: number | undefined;
 
-  constructor(reason: ChatErrorReason, options: ErrorOptions & { readonly message?: string } = {}) {
+  constructor(
+    reason: ChatErrorReason,
+    options: ErrorOptions & { readonly message?: string; readonly retryAfterMs?: number | undefined } = {},
+  ) {
     super(options.message || reasons[reason][1], options);
     this.reason = reason;
+    this.retryAfterMs = options.retryAfterMs;
   }
 
   /** The HTTP status for a route that fails with this error. */
@@ -65,6 +71,10 @@ export function isChatErrorReason(value: unknown): value is ChatErrorReason {
 export function toChatError(cause: unknown): ChatError {
   if (cause instanceof ChatError) return cause;
   if (!(cause instanceof RequestError)) return new ChatError("failed", { cause });
+  if (isOverload(cause)) {
+    const message = "The service is busy. Try again in a moment.";
+    return new ChatError("unavailable", { cause, message, retryAfterMs: cause.retryAfterMs });
+  }
   const limit = cause.detail?.limit;
   if (limit?.name !== "streams_max" && limit?.name !== "catalogue_max_bytes") {
     return new ChatError(reasonOf(cause), { cause });

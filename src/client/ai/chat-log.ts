@@ -95,15 +95,17 @@ export async function readLog(
   return { state: await fold(state, entries), position, bytes, isTrimmed, pieces, old: old.chat };
 }
 
-/**
- * Returns undefined if the chat has changed since `log` was read. Otherwise it returns the log to read on from, which
- * includes an entry that took pieces: reading a photo back would hold it twice.
- */
+/** What the caller knows about the chat after an entry. With the `state`, the entry needn't be folded again. */
+export interface AfterEntry extends Pick<NewRecord, "messages" | "created"> {
+  readonly state?: ChatState | undefined;
+}
+
+/** Returns the log with the entry, or undefined if the chat has changed since `log` was read. */
 export async function appendEntry(
   records: ChatRecords,
   log: ChatLog,
   entry: StoredEntry,
-  { messages, created }: Pick<NewRecord, "messages" | "created">,
+  { messages, created, state }: AfterEntry,
 ): Promise<ChatLog | undefined> {
   const { chatId, answerId, title } = entry;
   // Old pages can't join pieces.
@@ -119,14 +121,19 @@ export async function appendEntry(
   }
   if (piecesBytes > 0) await records.checkRoom?.(piecesBytes);
   let { position } = log;
+  let text = "";
   for (const part of piecesBytes > 0 ? parts() : [entry]) {
-    const [text, isLast] = [textOf(part), part.type !== "piece"];
+    text = textOf(part);
+    const isLast = part.type !== "piece";
     position = await appendRecord(records, position, { text, title, created, messages: isLast ? messages : undefined });
     if (position === undefined) return undefined;
   }
-  if (piecesBytes === 0 || entry.type === undefined) return log;
-  const state = await fold(log.state, [copyOf(entry)]);
-  return { ...log, state, position, bytes: log.bytes + piecesBytes, old: undefined };
+  if (position === undefined) return undefined;
+  if (piecesBytes === 0 && state === undefined) return await readLog(log, [{ text, position }]);
+  if (entry.type === undefined) return log;
+  // Parsing the pieces would hold a photo twice.
+  const bytes = log.bytes + (piecesBytes || bytesOf(text));
+  return { ...log, state: state ?? (await fold(log.state, [copyOf(entry)])), position, bytes, old: undefined };
 }
 
 /** Another writer's pieces are no conflict. Otherwise two uploads would restart each other for ever. */

@@ -128,15 +128,19 @@ export class ChatReader {
       const transient = await reader.catchUp(signal);
       yield* [...reader.compact.chunks, ...transient];
     }
+    const findTurn = async () => (await this.#readLog()).turns.findLast((each) => each.answerId === answerId);
     for (let tries = 0; !reader.answer; tries++) {
       if (tries > 0) await pause(backoffMs(tries), signal);
-      yield* reader.read({ follow: true, signal });
+      yield* reader.read({ follow: true, isNew, signal });
       if (reader.answer) break;
       if (!reader.isGone || tries === followTriesMax) throw new ChatError("unavailable");
-      // A node that lags may not know a new stream.
-      yield* reader.read({ linearizable: true, signal });
-      if (!reader.isGone) continue;
-      const turn = (await this.#readLog()).turns.findLast((each) => each.answerId === answerId);
+      let turn = await findTurn();
+      if (!turn?.answer) {
+        // A node that lags may not know a new stream.
+        yield* reader.read({ linearizable: true, signal });
+        if (!reader.isGone) continue;
+        turn = await findTurn();
+      }
       if (turn?.answer) {
         yield* reader.compact.restOf(turn.answer.chunks);
         return turn.answer;

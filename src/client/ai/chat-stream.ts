@@ -2,15 +2,22 @@
  * A chat's records in a stream.
  * @module
  */
+import { unknownStreamId } from "../../model/stamp.ts";
+import { appendBatch } from "../append/append.ts";
+import { payloadOf } from "../append/new-record.ts";
+import { releaseProducer, takeProducer } from "../append/producer-pool.ts";
 import { createWithinQuota, defaultIdleTtlMs } from "../common/adapters.ts";
 import { text } from "../common/codec.ts";
-import { hasLostRecords, isDeletion, toRequestError } from "../common/errors.ts";
-import { responseMaxMs } from "../common/retry.ts";
+import { checkOpen, hasLostRecords, isDeletion, toRequestError } from "../common/errors.ts";
+import { lastTryMs, patientTriesMax, responseMaxMs } from "../common/retry.ts";
 import type { PageClient } from "../page-client.ts";
-import { parsePosition } from "../read/stored-record.ts";
+import { historyOf, parsePosition } from "../read/stored-record.ts";
 import { PageStream } from "../stream.ts";
 import { ChatError } from "./chat-error.ts";
 import { type ChatRecord, type ChatRecords, offsetAfter } from "./chat-log.ts";
+
+/** An append to this id creates the stream. If it exists, the transport sends the append again with its id. */
+const noStream = BigInt(unknownStreamId);
 
 export function recordsInStream(tailrace: PageClient, name: string, idleTtlMs: number = defaultIdleTtlMs): ChatRecords {
   const open = () =>
@@ -30,29 +37,48 @@ export function recordsInStream(tailrace: PageClient, name: string, idleTtlMs: n
     }
   }
 
+  /** With its stamp, a late try can't revive a deleted chat. */
   async function appendFirst(value: string) {
-    const stream = open();
-    await createWithinQuota(stream, idleTtlMs);
-    return await stream.append(value, { expectedOffset: 0 }).catch(async (error: unknown) => {
-      // A trim may have deleted all records.
-      const expectedOffset = toRequestError(error).conflict && (await stream.describe())?.startOffset;
-      if (!expectedOffset) throw error;
-      return await stream.append(value, { expectedOffset });
-    });
+    const createAndAppend = async (error: unknown) => {
+      // The cluster may forbid appends to create streams, or a quota may allow only a shorter lifetime.
+      const failure = toRequestError(error);
+      if (!isDeletion(failure) && failure.detail?.field !== "settings.idle_ttl_s") throw error;
+      const streamId = await createWithinQuota(
+        { create: (given) => PageStream.create(open(), given, undefined) },
+        idleTtlMs,
+      );
+      return await appendTo(streamId ?? noStream, 0, value);
+    };
+    return await appendTo(noStream, 0, value)
+      .catch(createAndAppend)
+      .catch(async (error: unknown) => {
+        // A trim may have deleted all records.
+        const found = toRequestError(error).conflict && (await open().describe());
+        if (!found?.startOffset) throw error;
+        return await appendTo(found.streamId, found.startOffset, value);
+      });
   }
 
-  /** With the stream's id, a late append can't revive a deleted chat. A handle sends it if it names a lifetime. */
-  function appendAfter(after: string, value: string) {
-    const context = PageStream.contextOf(tailrace.stream(name, { codec: text, idleTtlMs: 0 }));
-    return new PageStream(context, parsePosition(after).streamId).append(value, { expectedOffset: offsetAfter(after) });
+  /** Returns the record's position. With the stream's id, a late append can't revive a deleted chat. */
+  async function appendTo(streamId: bigint, expectedOffset: number, value: string): Promise<string> {
+    const { client, settings, closed, appending } = PageStream.contextOf(open());
+    const payload = await payloadOf([{ value }], text);
+    checkOpen(closed, `append to "${name}"`);
+    const producer = takeProducer(name, undefined);
+    const { signal, stop } = closed.listen();
+    const request = { stream: name, payload, producer, streamId, expectedOffset, signal, triesMax: patientTriesMax };
+    const sending = appendBatch(client, streamId ? request : { ...request, settings, overloadMaxMs: lastTryMs });
+    const response = await appending.add(sending.finally(stop));
+    releaseProducer(name, producer);
+    return expectedOffset + historyOf(response.streamId, response.digest);
   }
 
   return {
     read,
     async append(after, record) {
       try {
-        const { offset, streamId } = await (after ? appendAfter(after, record.text) : appendFirst(record.text));
-        return `${offset}@${streamId}`;
+        if (after === undefined) return await appendFirst(record.text);
+        return await appendTo(parsePosition(after).streamId ?? noStream, offsetAfter(after), record.text);
       } catch (error) {
         const failure = toRequestError(error);
         if (failure.conflict?.kind === "offsetTaken" || isDeletion(failure)) return undefined;

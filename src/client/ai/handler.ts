@@ -84,10 +84,11 @@ export async function handleChat<Message extends UIMessage = UIMessage>(
   } catch (cause) {
     if (cause instanceof InvalidRequest) return new Response(cause.message, { status: cause.status });
     const error = toBackendError(cause, options.store);
-    // Several devices are no fault.
-    if (error.reason !== "stale" && error.reason !== "gone") onError(cause);
+    const { retryAfterMs } = error;
+    // Several devices are no fault, and the nodes report their own overload.
+    if (error.reason !== "stale" && error.reason !== "gone" && retryAfterMs === undefined) onError(cause);
     const { reason, message } = isOldPage ? errorForOldPage(error) : error;
-    return Response.json({ chatError: reason, message }, { status: error.status });
+    return Response.json({ chatError: reason, message, retryAfterMs }, { status: error.status });
   } finally {
     upload.end();
   }
@@ -119,10 +120,11 @@ async function ask<Message extends UIMessage>(
   // Equal requests share a named answer, so only an unnamed one may be deleted.
   const isNamed = isOldPage || !hasHistory;
   const answerId = isNamed ? (key ?? (await jsonHashOf(body))) : generateId();
-  const writer = new AnswerWriter(chat, answerId, options);
+  const writer = new AnswerWriter(chat, answerId, options, body.chatIntent?.retries ? 0 : undefined);
   const request = await turnRequestOf(body, key, options);
   const prompt = new Holding("prompt", options.prefix);
-  const discard = async () => writer.isCreated && !isNamed && (await chat.discard(chat.answerName(answerId)));
+  const discard = async () =>
+    writer.isCreated && !isNamed && (await chat.discard(chat.answerName(answerId), writer.streamId));
 
   const add = async () => {
     const isTrusted = options.seed === undefined && !options.store;
@@ -134,6 +136,8 @@ async function ask<Message extends UIMessage>(
         writer,
         prompt,
         needsOwnAnswer: isOldPage,
+        // The application's seed may be costly, and a repeated request doesn't need it.
+        mayGuess: !isNamed && !(options.seed && request.seen === null),
         seed: isTrusted ? undefined : seed,
       });
     } finally {
@@ -153,7 +157,8 @@ async function ask<Message extends UIMessage>(
     });
     const [failure] = await Promise.all([writing, chat.wake()]);
     if (hasHistory && writer.hasTransient && !failure) await pause(transientKeptMs);
-    if (hasHistory && (await chat.moveAnswer().catch(chat.onError)) === false) await discard();
+    if (hasHistory && (await chat.moveAnswer(isNamed ? undefined : writer.own).catch(chat.onError)) === false)
+      await discard();
     return failure || undefined;
   };
 

@@ -23,6 +23,8 @@ export interface Intent {
   readonly store?: boolean | undefined;
   /** Whether `message` has only the last step, so that the requests of an agent don't grow with its steps. */
   readonly isLastStep?: boolean | undefined;
+  /** Whether the page asks again after `retryAfterMs`, so that the backend needn't wait for an overloaded cluster. */
+  readonly retries?: boolean | undefined;
 }
 
 export interface Body extends Record<string, unknown> {

@@ -31,6 +31,8 @@ export interface AskOptions {
 
 /** A response that takes longer may be held by a proxy. */
 const responseWaitMs = 500;
+/** How long a question waits for an overloaded cluster. */
+const busyMaxMs = 30_000;
 
 /** About a minute, which covers a deployment of the backend. */
 const stopTriesMax = 20;
@@ -58,15 +60,33 @@ export class Route {
     this.hasStore = hasStore;
   }
 
-  /** Resolves when the backend has stored the turn. Its response says so, or else the log, if a proxy buffers that. */
+  /** Resolves when the backend has stored the turn. Asks again while the cluster is overloaded. */
   async ask(request: SendRequest, intent: Intent, { lastAnswerId, lastTurn }: AskOptions): Promise<Asked> {
     const key = keyAfter(intent.continues && lastAnswerId);
+    const endMs = Date.now() + busyMaxMs;
+    for (let tries = 0; ; tries++) {
+      try {
+        return await this.#askOnce(request, { ...intent, retries: true }, key, lastTurn);
+      } catch (error) {
+        if (!(error instanceof ChatError) || error.retryAfterMs === undefined) throw error;
+        const delayMs = Math.max(error.retryAfterMs, backoffMs(tries));
+        if (Date.now() + delayMs > endMs) throw error;
+        await pause(delayMs, request.abortSignal);
+        if (request.abortSignal?.aborted) throw error;
+      }
+    }
+  }
+
+  /** The response says that the turn is stored, or else the log, if a proxy buffers the response. */
+  async #askOnce(request: SendRequest, intent: Intent, key: string, lastTurn: AskOptions["lastTurn"]): Promise<Asked> {
     const [connection, responded] = [new AbortController(), new AbortController()];
     const response = this.#send(request, intent, { key, signal: connection.signal }).finally(() => responded.abort());
     const failure = response.then((asked) => asked.failure).catch(() => undefined);
     const findInLog = async (): Promise<Accepted> => {
       for (let tries = 0; ; tries++) {
-        await pause(tries === 0 && !this.#isBuffered ? responseWaitMs : backoffMs(tries / 3), responded.signal, true);
+        // Without a proxy, a late response means load, to which these reads would add.
+        const delayMs = this.#isBuffered ? backoffMs(tries / 3) : Math.max(responseWaitMs, backoffMs(tries + 2));
+        await pause(delayMs, responded.signal, true);
         const turn = responded.signal.aborted ? undefined : await lastTurn().catch(() => undefined);
         if (responded.signal.aborted) return await response;
         // The response ends with its answer, so no proxy holds that of a finished turn.
@@ -213,7 +233,8 @@ async function checked(response: Response): Promise<Response> {
     .clone()
     .json()
     .catch(() => undefined);
-  if (isChatErrorReason(body?.chatError)) throw new ChatError(body.chatError, { message: body.message });
+  if (isChatErrorReason(body?.chatError))
+    throw new ChatError(body.chatError, { message: body.message, retryAfterMs: body.retryAfterMs });
   // A proxy or a platform may have a lower limit than the backend.
   if (response.status === 413) throw new ChatError("tooLarge");
   return response;

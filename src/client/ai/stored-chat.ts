@@ -1,7 +1,9 @@
 /**
  * A chat as a backend sees it: its log, and the streams of its answers.
  * - An answer's stream is deleted only after its entry was acknowledged.
- * - The entry has the stream's chunks, not the writer's, so that tabs and history agree after a stop.
+ * - The entry has the stream's chunks, so that tabs and history agree after a stop. A writer knows them only if all of its
+ *   chunks were acknowledged.
+ * - A change may begin from a guess of the log, because each append has its condition. Only an append confirms a guess.
  * @module
  */
 
@@ -18,8 +20,9 @@ import { deleteByName } from "../stream.ts";
 import { byId } from "../transport/guards.ts";
 import { admitted, type Hold } from "./admission.ts";
 import { AnswerReader } from "./answer-reader.ts";
-import { ChatError, InvalidRequest, tooLarge } from "./chat-error.ts";
+import { ChatError, InvalidRequest, toChatError, tooLarge } from "./chat-error.ts";
 import {
+  type AfterEntry,
   appendEntry,
   type ChatLog,
   type ChatRecords,
@@ -64,11 +67,21 @@ const cachedMaxBytes = 16 << 20;
 const cachedMinBytes = 4 << 10;
 /** Limits how long the model gets trimmed messages. */
 const cachedMaxMs = 60_000;
-const cached = new RecentValues<{ readonly log: ChatLog; readonly untilMs: number }>(
-  cachedMaxBytes,
-  undefined,
-  ({ log }) => log.bytes + cachedMinBytes,
-);
+const cached = new RecentValues<KnownLog>(cachedMaxBytes, undefined, ({ log }) => log.bytes + cachedMinBytes);
+
+interface KnownLog {
+  readonly log: ChatLog;
+  readonly untilMs: number;
+  /** The client that has finished the last turn, and has left no stream behind. */
+  readonly finishedBy?: PageClient | undefined;
+}
+
+/** An answer as its writer knows it. */
+export interface OwnAnswer {
+  readonly answerId: string;
+  readonly streamId: bigint | undefined;
+  readonly answer: Answer;
+}
 
 /** The clients whose lack of `delete` was reported. */
 const reported = new WeakSet<PageClient>();
@@ -78,6 +91,10 @@ export class StoredChat {
   readonly records: ChatRecords;
   readonly onError: (error: unknown) => void;
   readonly #key: string;
+  /** The log as of this request's last read, guess or append. */
+  #known: KnownLog | undefined;
+  /** Whether this request has read turns, whose backends may have died and left streams behind. */
+  #mayHaveLeftovers = false;
 
   constructor(options: ChatOptions & ChatPlace) {
     const { tailrace, prefix, chatId, store, idleTtlMs } = options;
@@ -103,9 +120,27 @@ export class StoredChat {
     return admitted(this.#key, work);
   }
 
-  /** Calls `work` with the current log, and again while it returns false. */
-  withLog<Result>(work: (log: ChatLog) => Promise<Result | false>): Promise<Result> {
+  /**
+   * Calls `work` with the current log, and again while it returns false.
+   * @param guess Returns the likely log. It is tried first, and counts only if `work` appends to it.
+   */
+  withLog<Result>(
+    work: (log: ChatLog) => Promise<Result | false>,
+    guess?: () => KnownLog | undefined,
+  ): Promise<Result> {
     return this.admitted(async (hold) => {
+      const likely = guess?.();
+      if (likely) {
+        await hold(likely.log.bytes);
+        this.#known = likely;
+        const result = await work(likely.log).catch((error: unknown) => {
+          // The real log may lead to another decision. But after these errors, the append may be stored.
+          const isUnknown = error instanceof RequestError && !error.nothingWritten;
+          if (isUnknown || toChatError(error).reason === "unavailable") throw error;
+          return false as const;
+        });
+        if (result !== false && this.#known !== likely) return result;
+      }
       for (let tries = 0; tries < changeTriesMax; tries++) {
         const log = await this.#read(hold);
         if (this.options.store && log.state.turns.length === 0 && (await this.#moveToStore(log, hold))) continue;
@@ -116,14 +151,24 @@ export class StoredChat {
     });
   }
 
-  /** Returns false if the chat has changed since `log` was read. @param next The state after the entry. */
-  async append(log: ChatLog, entry: StoredEntry, next: Pick<ChatState, "messages">): Promise<boolean> {
+  /** The log as a tab has seen it, if this backend knows that without a read. */
+  logSeenAt(seen: string | null | undefined): KnownLog | undefined {
+    const { tailrace, store } = this.options;
+    const known = cached.get(this.#key);
+    // A chat that a store lacks may be in the cluster.
+    if (!known?.log.position) return seen === null && !store ? unread() : undefined;
+    // Another client may not be allowed to read the chat.
+    const isUsable = known.finishedBy === tailrace && known.untilMs >= Date.now();
+    return isUsable && known.log.state.turns.at(-1)?.answerId === seen ? known : undefined;
+  }
+
+  /** Returns false if the chat has changed since `log` was read. */
+  async append(log: ChatLog, entry: StoredEntry, next: AfterEntry): Promise<boolean> {
     const after = await appendEntry(this.records, log, entry, next).catch((error: unknown) => {
       // A move into a store begins by closing the chat's stream.
       throw error instanceof RequestError && error.reason === "STREAM_CLOSED" ? missingStore(error) : error;
     });
-    const known = cached.get(this.#key);
-    if (after && known?.log === log) cached.set(this.#key, { ...known, log: after });
+    if (after && this.#known?.log === log) this.#remember({ log: after, untilMs: this.#known.untilMs });
     return after !== undefined;
   }
 
@@ -151,7 +196,9 @@ export class StoredChat {
   async appendAnswer(log: ChatLog, next: ChatState): Promise<boolean> {
     const { answerId = "", answer } = next.turns.at(-1) ?? {};
     const header = { chatId: this.options.chatId, answerId, title: next.title };
-    return answer !== undefined && (await this.append(log, { ...answer, ...header, type: "answer" }, next));
+    // The entry ends the old format, which `next` doesn't show.
+    const after = { messages: next.messages, state: log.old ? undefined : next };
+    return answer !== undefined && (await this.append(log, { ...answer, ...header, type: "answer" }, after));
   }
 
   async stop(answerId: string): Promise<void> {
@@ -162,21 +209,41 @@ export class StoredChat {
    * Moves the last answer into the chat if it is closed, and deletes the streams that are no longer needed.
    * @returns false if the chat doesn't exist.
    */
-  async moveAnswer(): Promise<boolean> {
+  async moveAnswer(own?: OwnAnswer): Promise<boolean> {
     const { tailrace } = this.options;
+    const list = () => tailrace.list(answersPrefix(this.options), { order: "newest", limit: leftoversMax });
     // The list comes first: a stream that was closed before the log was read can't be the answer of a later turn.
-    const { streams } = await tailrace.list(answersPrefix(this.options), { order: "newest", limit: leftoversMax });
-    const state = await this.withLog(async (log) => {
-      if (!log.state.movesAnswers || !unmovedTurn(log.state)) return log.state;
-      const { state, isRunning } = await this.withLastAnswer(log.state);
+    const { streams } = own && !this.#mayHaveLeftovers ? { streams: [] } : await list();
+    const move = async (log: ChatLog) => {
+      const turn = unmovedTurn(log.state);
+      if (!log.state.movesAnswers || !turn) return log.state;
+      const { state, isRunning } =
+        turn.answerId === own?.answerId
+          ? { state: await withAnswer(log.state, own.answer), isRunning: false }
+          : await this.withLastAnswer(log.state);
       return isRunning ? log.state : (await this.appendAnswer(log, state)) && state;
-    });
+    };
+    const state = await this.withLog(
+      async (log) => {
+        const moved = await move(log);
+        // The next question may be waiting for this request's turn to end.
+        if (own && moved && moved !== log.state && this.#known)
+          this.#remember({ ...this.#known, finishedBy: tailrace });
+        return moved;
+      },
+      own && (() => this.#known),
+    );
     const last = state.turns.at(-1);
     if (last === undefined || state.history === "elsewhere") return last !== undefined;
     const lastName = this.answerName(last.answerId);
     const isLastDone = last.answer !== undefined && !keepsStream(last);
     const isDone = (name: string, closed: boolean) => (name === lastName ? isLastDone : closed);
-    await Promise.all(streams.map(({ name, closed }) => isDone(name, closed) && this.discard(name)));
+    const ids = new Map<string, bigint | undefined>(
+      streams.filter(({ name, closed }) => isDone(name, closed)).map(({ name, streamId }) => [name, streamId]),
+    );
+    const ownName = own && this.answerName(own.answerId);
+    if (ownName && isDone(ownName, true)) ids.set(ownName, own.streamId);
+    await Promise.all([...ids].map(([name, id]) => this.discard(name, id)));
     return true;
   }
 
@@ -194,14 +261,14 @@ export class StoredChat {
       .catch(this.onError);
   }
 
-  async delete(name: string): Promise<void> {
-    await deleteByName(this.options.tailrace.services, name);
+  async delete(name: string, streamId?: bigint): Promise<void> {
+    await deleteByName(this.options.tailrace.services, name, streamId);
   }
 
   /** Deletes a stream that would otherwise expire. Never rejects. */
-  async discard(name: string): Promise<void> {
+  async discard(name: string, streamId?: bigint): Promise<void> {
     const { tailrace } = this.options;
-    await this.delete(name).catch((error: unknown) => {
+    await this.delete(name, streamId).catch((error: unknown) => {
       const isDenied = toRequestError(error).reason === "DENIED";
       if (!isDenied || !reported.has(tailrace)) this.onError(error);
       if (isDenied) reported.add(tailrace);
@@ -219,12 +286,19 @@ export class StoredChat {
   /** The read checks the cached position, and the caller's permission. */
   async #read(hold: Hold): Promise<ChatLog> {
     const nowMs = Date.now();
-    cached.sweep(({ untilMs }) => untilMs < nowMs);
     let known = cached.get(this.#key);
-    if (known === undefined || known.untilMs < nowMs) known = { log: emptyLog, untilMs: nowMs + cachedMaxMs };
+    if (known === undefined || known.untilMs < nowMs) known = unread();
     const log = await this.#readOn(this.records, known.log, hold);
-    cached.set(this.#key, { log, untilMs: known.untilMs });
+    this.#remember({ log, untilMs: known.untilMs });
+    this.#mayHaveLeftovers ||= log.state.turns.length > 0;
     return log;
+  }
+
+  #remember(known: KnownLog): void {
+    const nowMs = Date.now();
+    cached.sweep(({ untilMs }) => untilMs < nowMs);
+    this.#known = known;
+    cached.set(this.#key, known);
   }
 
   #readOn(records: ChatRecords, known: ChatLog, hold: Hold): Promise<ChatLog> {
@@ -262,6 +336,10 @@ export class StoredChat {
     }
     return true;
   }
+}
+
+function unread(): KnownLog {
+  return { log: emptyLog, untilMs: Date.now() + cachedMaxMs };
 }
 
 function missingStore(cause?: unknown): ChatError {

@@ -7,6 +7,7 @@
  */
 import { Code, type ContextValues } from "@connectrpc/connect";
 import { joinBytes } from "../../base/bytes.ts";
+import type { AppendResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import type { TailraceClient } from "../common/client.ts";
 import type { Codec } from "../common/codec.ts";
 import {
@@ -38,6 +39,8 @@ export interface WriteOptions extends RecordFields, Fenced {
   readonly batchIntervalMs?: number | undefined;
   /** Passed to the transport with each batch after the first. @internal */
   readonly contextValues?: ContextValues | undefined;
+  /** Called with the response to the close. Its reason is that of an earlier close, if there was one. @internal */
+  readonly onClosed?: ((response: AppendResponse) => void) | undefined;
   /** Awaited before a batch, unless the writer is full or ends. @internal */
   readonly pace?: (() => Promise<void> | undefined) | undefined;
 }
@@ -166,7 +169,9 @@ export function createWriter<In>(context: WriterContext<In>, options: WriteOptio
     const contextValues = stored > 0 ? options.contextValues : undefined;
     const { signal, stop } = closed.listen();
     try {
-      ({ streamId } = await appendBatch(client, { ...request, fence, signal, contextValues }).finally(stop));
+      const response = await appendBatch(client, { ...request, fence, signal, contextValues }).finally(stop);
+      ({ streamId } = response);
+      if (close) options.onClosed?.(response);
     } catch (error) {
       const failure = toRequestError(error);
       if (close && batch.length > 0 && deniedCodes.includes(failure.code) && failure.nothingWritten) {

@@ -14,11 +14,11 @@ export const defaultIdleTtlMs: number = 24 * 60 * 60 * 1_000;
 export const newStreamWaitMs = 5_000;
 
 /** Creates a stream. The default idle lifetime gives way to a quota's shorter lifetime. */
-export async function createWithinQuota(
-  stream: { create(options?: { idleTtlMs: number }): Promise<void> },
+export async function createWithinQuota<Result>(
+  stream: { create(options?: { idleTtlMs: number }): Promise<Result> },
   idleTtlMs: number,
-): Promise<void> {
-  await stream.create().catch((error: unknown) => {
+): Promise<Result> {
+  return await stream.create().catch((error: unknown) => {
     if (idleTtlMs !== defaultIdleTtlMs || toRequestError(error).detail?.field !== "settings.idle_ttl_s") throw error;
     return stream.create({ idleTtlMs: 0 });
   });

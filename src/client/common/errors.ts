@@ -254,6 +254,11 @@ export function isDeletion({ detail }: RequestError): boolean {
   return detail?.reason === Reason.STREAM_NOT_FOUND || detail?.reason === Reason.STREAM_REPLACED;
 }
 
+/** Whether the cluster has rejected a new stream because it is overloaded. */
+export function isOverload({ detail }: RequestError): boolean {
+  return detail?.limit?.name === "overload_delay_ms";
+}
+
 /** For a reader that has asked for an offset which the stream once had: whether a restore has lost records. */
 export function hasLostRecords({ reason }: RequestError): boolean {
   return reason === "HISTORY_CHANGED" || reason === "PAST_END";

@@ -4,6 +4,7 @@
  */
 import { backoffMs, pause } from "../../base/backoff.ts";
 import {
+  isOverload,
   isTokenFailure,
   marksOf,
   mayBeStarting,
@@ -30,7 +31,7 @@ export async function whenAdmitted<T>(
       return await request();
     } catch (error) {
       const failure = toRequestError(error, signal);
-      if (failure.detail?.limit?.name === "overload_delay_ms") overloadedMs += failure.retryAfterMs;
+      if (isOverload(failure)) overloadedMs += failure.retryAfterMs;
       if (!failure.isThrottled || overloadedMs > overloadMaxMs) throw failure;
       await pause(failure.retryAfterMs, signal);
     }
@@ -82,11 +83,12 @@ export async function whenAnswered<T>(
   request: () => Promise<T>,
   signal?: AbortSignal,
   awaitsStart = false,
+  overloadMaxMs = awaitsStart ? Infinity : lastTryMs,
 ): Promise<T> {
   const delayAfter = retryDelays(patientTriesMax, awaitsStart);
   for (let mayBeDone = false; ; ) {
     try {
-      return await whenAdmitted(request, signal, awaitsStart ? Infinity : lastTryMs);
+      return await whenAdmitted(request, signal, overloadMaxMs);
     } catch (error) {
       const failure = toRequestError(error, signal);
       const delayMs = delayAfter(failure);

@@ -12,6 +12,7 @@ import type { TailraceClient } from "../common/client.ts";
 import {
   hasTooManyOpen,
   isCopyFailure,
+  isDeletion,
   isTokenFailure,
   mayBeStarting,
   RequestError,
@@ -24,11 +25,12 @@ import {
   checkByReading,
   type Freshness,
   mustCheck,
+  noDigest,
   type ReadPart,
   readParts,
   type StartPosition,
 } from "./reader.ts";
-import { advance, type TailPosition } from "./tail-position.ts";
+import { advance, type TailPosition, unknownId } from "./tail-position.ts";
 
 /** The `Freshness` options apply to the first read request of each connection. */
 export interface FollowOptions extends Freshness {
@@ -42,6 +44,8 @@ export interface FollowOptions extends Freshness {
   readonly checkedAbove?: number | undefined;
   /** As in `ReadOptions`. */
   readonly compress?: boolean | undefined;
+  /** The stream has few records. From its beginning, one tail then sends them all, without a read before it. */
+  readonly isNew?: boolean | undefined;
   /** If no node is reachable at the start, keep retrying for about a minute. */
   readonly isPatient?: boolean | undefined;
   readonly signal?: AbortSignal | undefined;
@@ -69,6 +73,8 @@ interface FollowPosition extends Freshness {
   /** Set by the first response, so that a recreated stream with the same name is rejected. */
   streamId: bigint | undefined;
   previousDigest: Uint8Array | undefined;
+  /** Whether the next connection begins with its tail. */
+  skipsRead: boolean;
 }
 
 /**
@@ -82,7 +88,10 @@ interface FollowPosition extends Freshness {
 export async function* followParts(client: TailraceClient, options: FollowOptions): AsyncGenerator<ReadPart, void> {
   const { signal = new AbortController().signal } = options;
   const { start, streamId, previousDigest, linearizable, atLeastOffset } = options;
-  const position: FollowPosition = { start, streamId, previousDigest, linearizable, atLeastOffset };
+  const isAtBeginning = start.case === "earliest" || (start.case === "offset" && start.value === 0n);
+  const needsRead = linearizable || atLeastOffset !== undefined || options.onCaughtUp;
+  const skipsRead = Boolean(options.isNew && isAtBeginning && !needsRead);
+  const position: FollowPosition = { start, streamId, previousDigest, linearizable, atLeastOffset, skipsRead };
   let failedTries = 0;
   let lastTryAtMs = 0;
   let wasLost = false;
@@ -163,15 +172,31 @@ async function* partsOfConnection(
   let next = 0;
   let streamId = 0n;
   let isClosed = false;
-  const continueAfter = ({ nextOffset, digest }: ReadPart) => {
-    position.start = atOffset(nextOffset);
-    position.previousDigest = digest;
+  const continueAfter = (part: ReadPart) => {
+    position.streamId = part.streamId;
+    position.start = atOffset(part.nextOffset);
+    position.previousDigest = part.digest;
   };
+  if (position.skipsRead) {
+    position.skipsRead = false;
+    const from = { stream, next, streamId: position.streamId ?? unknownId, previousDigest: noDigest };
+    let hasBegun = false;
+    try {
+      for await (const part of tailParts(client, tail, from, signal, { onStaleness, checkedAbove })) {
+        hasBegun = true;
+        continueAfter(part);
+        yield part;
+      }
+      return;
+    } catch (error) {
+      // A read copes with all other obstacles, such as a trim or a limit on open calls.
+      if (hasBegun || signal.aborted || isDeletion(toRequestError(error))) throw error;
+    }
+  }
   for await (const part of readParts(client, { stream, compress, checkedAbove, ...position, signal })) {
     next = part.nextOffset;
     streamId = part.streamId;
     isClosed = part.isClosed === true;
-    position.streamId = streamId;
     continueAfter(part);
     yield part;
   }
@@ -192,7 +217,11 @@ export function openTail(
   signal: AbortSignal,
   onProgress: () => void,
 ): AsyncIterable<TailResponse> {
-  const streams = positions.map(({ next, ...others }) => ({ ...others, start: { at: atOffset(next) } }));
+  const streams = positions.map(({ next, streamId, ...others }) => ({
+    ...others,
+    streamId: streamId === unknownId ? undefined : streamId,
+    start: { at: atOffset(next) },
+  }));
   const onHeader = (header: Headers) => progressListeners.set(header, onProgress);
   return client.log.tail({ streams, form: Form.PAYLOAD }, { signal, onHeader });
 }
@@ -204,7 +233,7 @@ async function* tailParts(
   callerSignal: AbortSignal,
   { onStaleness, checkedAbove }: Pick<FollowOptions, "onStaleness" | "checkedAbove">,
 ): AsyncGenerator<ReadPart, void> {
-  const { stream, streamId } = from;
+  const { stream } = from;
   // A shared tail keeps `from`.
   const position = { ...from };
   const watchdog = new Watchdog(callerSignal);
@@ -217,7 +246,7 @@ async function* tailParts(
         watchdog.rest();
         await checkByReading(
           client,
-          { stream, streamId, signal: callerSignal },
+          { stream, streamId: position.streamId, signal: callerSignal },
           position.next,
           position.previousDigest,
         );

@@ -16,7 +16,7 @@ import type { Tokens } from "../transport/tokens.ts";
 import { openTail } from "./follower.ts";
 import { recordsOf } from "./reader.ts";
 import { TailPacker } from "./tail-packer.ts";
-import type { TailPosition } from "./tail-position.ts";
+import { type TailPosition, unknownId } from "./tail-position.ts";
 
 interface Reader {
   /** The position after `frames`. */
@@ -195,6 +195,9 @@ export class SharedTails {
     if (digest && position.previousDigest?.some((byte, at) => byte !== (digest[at] ?? byte))) {
       this.#end(reader);
       return;
+    }
+    if (frame.case === "heartbeat" && position.streamId === unknownId) {
+      reader.position = { ...position, streamId: frame.value.streamId };
     }
     if (frame.case === "batch") {
       const batch = frame.value;

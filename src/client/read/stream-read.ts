@@ -56,6 +56,8 @@ export interface StreamReadOptions extends CommitOptions, DecodeOptions, Visibil
   readonly streamId?: bigint | undefined;
   /** Keep waiting for new records, until the stream is closed. Otherwise reading ends at the last record that existed when it began. */
   readonly follow?: boolean | undefined;
+  /** With `follow`: the stream is new, and has few records. Reading from its beginning then takes one call, not two. */
+  readonly isNew?: boolean | undefined;
   /** Called when the loop has processed the records that existed when it began, and again after each reconnection. */
   readonly onCaughtUp?: (() => unknown) | undefined;
   /** Called once, when the loop has processed the last record of a closed stream. */
@@ -129,7 +131,8 @@ export async function* readRecords<Out>(
     const hasId = (options.streamId ?? origin.streamId) !== undefined;
     const waitMaxMs = options.after || (typeof from === "number" && from > 0) ? 0 : waitForStreamMs;
     const waits = !hasId && (options.ifMissing === "wait" || waitForStreamMs !== undefined);
-    if (waits && (await waitForStream(context, signal, waitMaxMs, waitForStreamMs === undefined))) {
+    const wasMissing = waits && (await waitForStream(context, signal, waitMaxMs, waitForStreamMs === undefined));
+    if (wasMissing) {
       // All records of the new stream were appended after reading began.
       if (origin.start.case === "latest" || origin.start.case === "beforeEnd") origin = startOf("earliest");
     }
@@ -140,7 +143,7 @@ export async function* readRecords<Out>(
     let isDue = position === undefined && origin.start.case !== "earliest";
     let nextOffset = position?.offset ?? Infinity;
     let closeReason: CloseReason | undefined;
-    for await (const part of partsOf(context, origin, options, signal)) {
+    for await (const part of partsOf(context, origin, wasMissing ? { ...options, isNew: true } : options, signal)) {
       const { startOffset, streamId } = part;
       const previousDigest = part.batches.length === 0 ? part.digest : undefined;
       if (isDue || startOffset > nextOffset) await committer?.start(name, streamId, startOffset, previousDigest);
@@ -259,7 +262,7 @@ export async function* partsOf(
   options: StreamReadOptions,
   callerSignal: AbortSignal,
 ): AsyncGenerator<ReadPart, void> {
-  const { linearizable, after, ifDeleted, limit, onCaughtUp } = options;
+  const { linearizable, after, ifDeleted, limit, onCaughtUp, isNew } = options;
   // Without a token, assume that there is a new credential: the transport may have reloaded a client certificate.
   const hasNewCredential = () => tokens?.for({ stream: name }).isRenewable ?? true;
   let isStale = false;
@@ -275,7 +278,7 @@ export async function* partsOf(
       const freshness = { linearizable, atLeastOffset: after?.nextOffset };
       const request = { ...origin, ...freshness, stream: name, compress: options.compress, isPatient: true, signal };
       const parts = follow
-        ? followParts(client, { ...request, ...events, hasNewCredential, tail: tails?.tail.bind(tails) })
+        ? followParts(client, { ...request, ...events, isNew, hasNewCredential, tail: tails?.tail.bind(tails) })
         : readParts(client, { ...request, maxRecords: limit });
       try {
         for await (const part of parts) {

@@ -10,9 +10,12 @@ import { RequestError } from "../common/errors.ts";
 import { toPosition } from "../common/position.ts";
 import { type ReadPart, recordsOf, type StartPosition } from "./reader.ts";
 
+/** Stands for a stream's id until its first heartbeat. */
+export const unknownId = -1n;
+
 export interface TailPosition {
   readonly stream: string;
-  readonly streamId: bigint;
+  streamId: bigint;
   next: number;
   /** Takes the place of `next` until a node has resolved it to an offset. */
   start?: StartPosition | undefined;
@@ -21,7 +24,7 @@ export interface TailPosition {
 }
 
 /**
- * Moves a position past a frame. Returns the frame's part: a batch, or an empty part for the stream's close.
+ * Moves a position past a frame. Returns the frame's part: a batch, or an empty part for the stream's id or close.
  * @throws {RequestError} if a batch doesn't begin at the position.
  */
 export function advance(position: TailPosition, frame: TailResponse["frame"]): ReadPart | undefined {
@@ -33,7 +36,10 @@ export function advance(position: TailPosition, frame: TailResponse["frame"]): R
       position.start = undefined;
       // A shared call may be at another reader's offset.
       if (offset === position.next) position.previousDigest = frame.value.digest?.slice() ?? previousDigest;
-      return undefined;
+      if (streamId !== unknownId) return undefined;
+      position.streamId = frame.value.streamId;
+      const digest = position.previousDigest;
+      return { batches: [], streamId: position.streamId, startOffset: next, nextOffset: next, digest };
     }
     case "batch": {
       const batch = frame.value;

@@ -54,6 +54,8 @@ const leaveAgainMs = 300_000;
 /** A client that has made `busyAppends` appends to each of `busyStreams` streams spreads its further streams. */
 const busyAppends = 10;
 const busyStreams = 8;
+/** So does one that has created this many. A node leads only its share of new streams, and redirects their appends. */
+const busyCreations = 64;
 /** After a node has named better ones for a stream, the reads don't ask again for this long. */
 const betterMaxAgeMs = 60_000;
 /** With up to this many nodes, each one usually has all streams. */
@@ -87,6 +89,7 @@ export class ClusterTransport implements Transport {
   readonly #streams = new RecentValues<KnownStream>(streamsMax, isJustAppended);
   #calls = 0;
   #busyStreams = 0;
+  #creations = 0;
 
   constructor(options: NodesOptions) {
     this.#picker = options.picker;
@@ -230,6 +233,7 @@ export class ClusterTransport implements Transport {
       try {
         const response = await send(node, message);
         if (call?.kind === "append" || method === "CreateStream") known.writer = node;
+        if (method === "CreateStream") this.#creations += 1;
         if (call?.kind === "append") {
           known.appendedAtMs = Date.now();
           known.appends = (known.appends ?? 0) + 1;
@@ -301,7 +305,10 @@ export class ClusterTransport implements Transport {
       if (picked) return { node: picked, isDirect: picked === leader && !isRead };
       const isLeaderUnknown = Date.now() - (known.leaderAtMs ?? 0) > leaderMaxAgeMs;
       // A new stream is led where it was created, which is usually this node.
-      const likely = !isRead && isLeaderUnknown && (this.#homeOf(call.stream, tried) ?? nodes[0]);
+      const likely =
+        !isRead &&
+        isLeaderUnknown &&
+        (this.#homeOf(call.stream, tried) ?? nodes.find((node) => node === known.writer) ?? nodes[0]);
       // A browser would log a redirect as an error.
       if (likely)
         return isNear && isPage() ? { node: better ?? likely, isDirect: false } : { node: likely, isDirect: true };
@@ -318,7 +325,8 @@ export class ClusterTransport implements Transport {
     const nodes = this.#nodes.untried(tried).filter((node) => node.isGood);
     const { leaderUrl, writer } = this.#known(stream);
     const leader = nodes.find(({ url }) => url === leaderUrl);
-    if (!nodes[0]?.found?.isNear && this.#busyStreams < busyStreams) return needsLeader ? leader : undefined;
+    const isBusy = this.#busyStreams >= busyStreams || this.#creations >= busyCreations;
+    if (!nodes[0]?.found?.isNear && !isBusy) return needsLeader ? leader : undefined;
     const local = nodes.filter(({ region }) => region === nodes[0]?.region);
     return leader ?? nodes.find((node) => node === writer) ?? nodeForKey(stream, local);
   }

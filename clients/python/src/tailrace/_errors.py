@@ -91,6 +91,11 @@ def error_in(body: Any) -> TailraceError | None:
         return None
 
 
+def is_overload(error: BaseException) -> bool:
+    """Whether the cluster has rejected a new stream because it is overloaded."""
+    return isinstance(error, LimitError) and error.detail.get("limit", {}).get("name") == "overload_delay_ms"
+
+
 def close_reason_of(message: Json) -> CloseReason:
     return cast(CloseReason, message.get("closeReason", "done").removeprefix("CLOSE_REASON_").lower())
 

@@ -18,7 +18,7 @@ from typing import Any, TypeVar
 import httpx
 
 from ._connections import Connections, Post
-from ._errors import AuthenticationError, Json, TailraceError, UnavailableError, error_in
+from ._errors import AuthenticationError, Json, TailraceError, UnavailableError, error_in, is_overload
 from ._repeats import GUARDS, NO_STAMP, STAMP_HEADER, STAMP_TRIES_MAX, UNKNOWN_STREAM_ID
 from ._routes import Route, Routes
 
@@ -85,7 +85,9 @@ class Nodes:
     def current(self) -> str:
         return str(self.routes.all[0])
 
-    async def call(self, method: str, request: Json, *, patience_s: float = PATIENCE_S) -> Json:
+    async def call(
+        self, method: str, request: Json, *, patience_s: float = PATIENCE_S, awaits_admission: bool = True
+    ) -> Json:
         """Retries until a node responds with a result or a permanent error."""
         if GUARDS[method] == "streamId" and "streamId" not in request:
             try:
@@ -94,12 +96,14 @@ class Nodes:
                 if error.reason != "STREAM_REPLACED":
                     raise
                 request = request | {"streamId": error.detail["streamId"]}
-        return await self._repeat(method, request, patience_s)
+        return await self._repeat(method, request, patience_s, awaits_admission)
 
-    async def _repeat(self, method: str, request: Json, patience_s: float) -> Json:
+    async def _repeat(self, method: str, request: Json, patience_s: float, awaits_admission: bool = True) -> Json:
         self.bind()
         begin = time.monotonic()
-        stamp = {STAMP_HEADER: _stamps.get(self._cluster, NO_STAMP)} if GUARDS[method] == "stamp" else {}
+        # With a stamp and the unknown id, an append goes only to a stream that it creates.
+        creates = method == "LogService/Append" and request.get("streamId") == UNKNOWN_STREAM_ID
+        stamp = {STAMP_HEADER: _stamps.get(self._cluster, NO_STAMP)} if GUARDS[method] == "stamp" or creates else {}
         stamp_tries = 1
         causes: dict[Route, TailraceError] = {}
         may_be_stored, may_renew, tries = False, callable(self._token), 0
@@ -125,7 +129,7 @@ class Nodes:
                     error.hint = "Pass token= to Client, or a client certificate in tls="
                 if isinstance(error, UnavailableError):
                     self.routes.leave(route)
-                elif "retryAfterMs" not in error.detail:
+                elif "retryAfterMs" not in error.detail or (is_overload(error) and not awaits_admission):
                     raise
                 causes[route], tries = error, tries + 1
                 untried = [one for one in self.routes.all if one not in causes]

@@ -50,6 +50,8 @@ class Writer:
         self._block: asyncio.Task[object] | None = None
         self._may_cancel = self._has_cancelled = False
         self._earlier_cancels = 0
+        self._awaits_admission = True
+        self._stream_id: str | None = None
 
     async def write(self, value: str | bytes) -> None:
         """Queues a record, and waits only while the queue is full. Leaving the block waits until all are stored."""
@@ -104,6 +106,7 @@ class Writer:
             stream_id, timeout_s = await self._create()
         except StreamClosedError as error:
             return self._end(error)
+        self._stream_id = stream_id
         self._sender = self._nodes.spawn(self._send(stream_id))
         keeper = self._nodes.spawn(self._keep_alive(stream_id, timeout_s))
         self._nodes.writers.add(self._end)
@@ -112,9 +115,10 @@ class Writer:
 
     async def _create(self) -> tuple[str, int]:
         """Returns the stream's id and its writer timeout."""
+        request = {"name": self._name, "settings": self._settings}
         try:
             created = await self._nodes.call(
-                "StreamService/CreateStream", {"name": self._name, "settings": self._settings}
+                "StreamService/CreateStream", request, awaits_admission=self._awaits_admission
             )
             if created.get("created"):
                 return created["stream"]["id"], int(created["stream"]["settings"].get("writerTimeoutS", 0))

@@ -7,20 +7,23 @@ from typing import Any
 from .._client import settings_of
 from .._errors import Json, StreamClosedError, StreamNotFoundError
 from .._writer import Writer
-from ._chat import Chat
-from ._chunks import DELTA_FIELDS
+from ._chat import Chat, OwnAnswer
+from ._chunks import DELTA_FIELDS, CompactChunks
 from ._errors import ChatError
 from ._records import within_quota
+from ._stored_json import loads
 from ._values import dumps, new_id, split
 
 _LIFETIME_FACTOR = 1.2
 """Expiry has a tolerance of 10%, and must not delete an abandoned answer before its chat."""
 _JOINED_MAX_LENGTH = 16 << 10
 _ANSWER_MAX_BYTES = 64 << 20
+_KEPT_MAX_BYTES = 128 << 10
+"""A larger answer is read back for its move, in steps. The limit is below the size of a piece."""
 
 
 class AnswerWriter(Writer):
-    def __init__(self, chat: Chat) -> None:
+    def __init__(self, chat: Chat, *, awaits_admission: bool = True) -> None:
         self.answer_id = new_id()
         self.stream = chat.answer(self.answer_id)
         self.has_transient = False
@@ -29,10 +32,22 @@ class AnswerWriter(Writer):
         self._last: Json = {}
         self._free_bytes = max(chat.backend.chat_max_bytes, _ANSWER_MAX_BYTES)
         super().__init__(self.stream._nodes, self.stream._appends, self.stream.name, {})
+        self._awaits_admission = awaits_admission
+        self._kept: list[bytes] | None = []
+        self._kept_bytes = 0
 
     @property
     def is_created(self) -> bool:
         return self._sender is not None
+
+    def own_answer(self) -> OwnAnswer | None:
+        """None unless the stream is done, and has all chunks of this writer."""
+        if self._kept is None or self._stream_id is None or self._error or self.close_reason != "done":
+            return None
+        compact = CompactChunks()
+        for record in self._kept:
+            compact.add(loads(record.decode()))
+        return OwnAnswer(self.answer_id, self._stream_id, compact.chunks)
 
     async def create(self) -> None:
         """Keeps the stream alive until `release`, because storing a photo may outlast the writer timeout."""
@@ -65,6 +80,9 @@ class AnswerWriter(Writer):
             replaced = len(self._buffer.pop())
             self._buffer_bytes -= replaced
             self._free_bytes += replaced
+            self._kept_bytes -= replaced
+            if self._kept:
+                self._kept.pop()
         self._last = chunk
         self.has_transient |= chunk.get("transient") is True
         text = dumps(chunk)
@@ -72,6 +90,11 @@ class AnswerWriter(Writer):
             self._free_bytes -= len(data := record.encode())
             if self._free_bytes < 0:
                 raise ChatError("tooLarge")
+            self._kept_bytes += len(data)
+            if self._kept_bytes > _KEPT_MAX_BYTES:
+                self._kept = None
+            elif self._kept is not None:
+                self._kept.append(data)
             await self.write(data)
 
 

@@ -1,29 +1,34 @@
 """One chat during one request: its log, and the streams of its answers.
 
 - An answer's stream is deleted only after its entry was acknowledged.
-- The entry has the stream's chunks, not the writer's, so that tabs and history agree after a stop.
+- The entry has the stream's chunks, so that tabs and history agree after a stop. A writer knows them only if all of its
+  chunks were acknowledged.
+- A change may begin from a guess of the log, because each append has its condition. Only an append confirms a guess.
 """
 
 import asyncio
 import contextlib
 import logging
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timezone
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
-from .._client import Client, Stream
+from .._appends import records_of
+from .._client import Client, Stream, settings_of
 from .._errors import Json, PositionError, StreamClosedError, StreamExistsError, StreamNotFoundError, TailraceError
 from .._tokens import encode_name
 from ._admission import Admission
 from ._chunks import CompactChunks
-from ._errors import BadRequestError, ChatError
+from ._errors import BadRequestError, ChatError, chat_error_of
+from ._finished import KEPT_MAX_S, FinishedChats
 from ._log import ChatLog
 from ._pace import Pace
 from ._records import ChatKey, ChatStore, RecordsInStore, RecordsInStream, last_turn_ms, store_errors
 from ._state import State
 from ._stored_json import loads
-from ._values import dumps, join
+from ._values import dumps, join, present
 
 Result = TypeVar("Result")
 logger = logging.getLogger("tailrace.chat")
@@ -44,6 +49,15 @@ class Backend:
     writer_timeout_s: float
     chat_max_bytes: int
     admission: Admission
+    finished: FinishedChats = field(default_factory=FinishedChats)
+
+
+class OwnAnswer(NamedTuple):
+    """An answer that its writer has closed as done."""
+
+    answer_id: str
+    stream_id: str
+    chunks: list[Json]
 
 
 class Chat:
@@ -53,6 +67,9 @@ class Chat:
         self.answer("0" * 16)
         self._in_stream = ChatLog(RecordsInStream(self.stream, backend.idle_ttl_s), self._count)
         self.log = ChatLog(RecordsInStore(backend.store, key), self._count) if backend.store else self._in_stream
+        self._known_until_s = time.monotonic() + KEPT_MAX_S
+        self._may_have_leftovers = False
+        """Whether this request has read turns, whose backends may have died and left streams behind."""
 
     def name_in(self, folder: str) -> str:
         return f"{self.key.owner}{folder}/{encode_name(self.key.id)}"
@@ -66,11 +83,37 @@ class Chat:
     def entry(self, kind: str, answer_id: str, title: str) -> Json:
         return {"chatId": self.key.id, "answerId": answer_id, "title": title, "type": kind}
 
-    async def change(self, decide: Callable[[State], Awaitable[Result | None]]) -> Result:
-        """Calls `decide` with the current state, and again while it returns None."""
+    def guess(self, has_seen: Callable[[State], bool]) -> bool:
+        """Gives the log the state that a tab has seen, if this backend knows that without a read."""
+        if finished := self.backend.finished.take(self.stream.name):
+            if is_likely := has_seen(finished[0].state):
+                self.log.restore(finished[0])
+                self._known_until_s = finished[1]
+            return is_likely
+        # A chat that a store lacks may be in the cluster.
+        return self.backend.store is None and has_seen(State())
+
+    async def change(
+        self, decide: Callable[[State], Awaitable[Result | None]], guess: Callable[[], bool] = lambda: False
+    ) -> Result:
+        """Calls `decide` with the current state, and again while it returns None.
+
+        Args:
+            guess: Returns whether the log is probably current. It is then tried first, without a read.
+        """
         async with self.backend.admission.turn(self.stream.name):
+            appended = self.log.appended
+            try:
+                if guess() and (result := await decide(self.log.state())) and self.log.appended > appended:
+                    return result
+            except Exception as error:
+                # The real log may lead to another decision. But after these errors, the append may be stored.
+                is_unknown = isinstance(error, TailraceError) and error.may_be_stored
+                if is_unknown or chat_error_of(error).reason == "unavailable":
+                    raise
             for _ in range(_CHANGE_TRIES_MAX):
                 state = await self.log.read_on()
+                self._may_have_leftovers |= bool(state.turns)
                 if self.backend.store and not state.turns and await self._move_to_store(self.backend.store):
                     continue
                 if (result := await decide(state)) is not None:
@@ -123,29 +166,42 @@ class Chat:
         with contextlib.suppress(StreamNotFoundError):
             await self.answer(answer_id).close("stopped")
 
-    async def move_answer(self) -> bool:
+    async def move_answer(self, own: OwnAnswer | None = None) -> bool:
         """Moves a closed last answer into the chat, and deletes needless streams. Returns whether the chat exists."""
         # The list comes first: a stream that was closed before the log was read can't be the answer of a later turn.
         listed = []
-        async for info in self.backend.client.list(f"{self.name_in('answers')}/", newest_first=True):
-            listed.append(info)
-            if len(listed) == _LEFTOVERS_MAX:
-                break
+        if own is None or self._may_have_leftovers:
+            async for info in self.backend.client.list(f"{self.name_in('answers')}/", newest_first=True):
+                listed.append(info)
+                if len(listed) == _LEFTOVERS_MAX:
+                    break
 
         async def move(state: State) -> State | None:
+            if own and own.answer_id == state.unmoved_id:
+                entry = self.entry("answer", own.answer_id, state.title) | {"chunks": own.chunks, "closeReason": "done"}
+                if not await self.append(entry):
+                    return None
+                # The next question may be waiting for this request's turn to end.
+                if (snapshot := self.log.snapshot()).state.unmoved_id is None:
+                    self.backend.finished.add(self.stream.name, snapshot, self._known_until_s)
+                    return snapshot.state
+                return state.after(entry)
             answer, is_running = await self.last_answer(state) if state.moves_answers else (None, False)
             if answer is None or is_running:
                 return state
             return state.after(answer) if await self.append(answer) else None
 
-        state = await self.change(move)
+        state = await self.change(move, lambda: own is not None)
         if state.has_history:
             last = state.turns[-1]
             # A page of version 0.3 reads its answer only from the stream.
             is_last_done = last.close_reason is not None and last.tab != "old"
-            for info in listed:
-                if is_last_done if info.name == self.answer(last.answer_id).name else info.close_reason:
-                    await discard(self.backend.client.stream(info.name))
+            found = {info.name: (str(info.id), bool(info.close_reason)) for info in listed}
+            if own:
+                found[self.answer(own.answer_id).name] = own.stream_id, True
+            for name, (stream_id, is_closed) in found.items():
+                if is_last_done if name == self.answer(last.answer_id).name else is_closed:
+                    await discard(self.backend.client.stream(name), stream_id)
         return bool(state.turns)
 
     async def wake(self) -> None:
@@ -155,8 +211,13 @@ class Chat:
         live = self.backend.client.stream(self.name_in("live"))
 
         async def append() -> None:
+            ttl_s = min(self.backend.idle_ttl_s or _LIVE_TTL_MAX_S, _LIVE_TTL_MAX_S)
+            request = {"stream": live.name, "records": records_of([b"0"]), "settings": settings_of(ttl_s, 0, None)}
+            with contextlib.suppress(StreamNotFoundError), live._appends.producer() as producer:
+                await live._appends.send(request | {"streamId": None, "producer": {**producer, "sequence": 0}})
+                return
+            # A cluster may forbid appends to create streams.
             with contextlib.suppress(StreamExistsError):
-                ttl_s = min(self.backend.idle_ttl_s or _LIVE_TTL_MAX_S, _LIVE_TTL_MAX_S)
                 await live.create(idle_ttl=ttl_s, writer_timeout=0)
             await live.append("0")
 
@@ -214,10 +275,12 @@ class Chat:
         return True
 
 
-async def discard(stream: Stream) -> None:
+async def discard(stream: Stream, stream_id: str | None = None) -> None:
     """Deletes a stream that would otherwise expire."""
     async with logged(f"delete {stream.name}"):
-        await stream.delete()
+        with contextlib.suppress(StreamNotFoundError):
+            request = present({"name": stream.name, "streamId": stream_id})
+            await stream._nodes.call("StreamService/DeleteStream", request)
 
 
 @contextlib.asynccontextmanager

@@ -8,6 +8,7 @@ from .._errors import (
     PermissionDeniedError,
     StreamNotFoundError,
     UnavailableError,
+    is_overload,
 )
 
 Reason = Literal["failed", "gone", "denied", "quota", "unavailable", "stale", "tooLarge"]
@@ -30,6 +31,8 @@ class ChatError(Exception):
         super().__init__(message or _REASONS[reason][1])
         self.reason: Reason = reason
         self.status = _REASONS[reason][0]
+        self.retry_after_ms: int | None = None
+        """Set if an overloaded cluster has rejected the question. The time after which to ask again."""
 
 
 class BadRequestError(ChatError):
@@ -62,6 +65,10 @@ def chat_error_of(cause: Exception) -> ChatError:
             return ChatError("quota", f"The service is at its limit {limit}. Delete a chat, or tell the operator.")
         case LimitError(detail={"limit": {"name": "record_max_bytes" | "batch_max_bytes" | "request_max_bytes"}}):
             return ChatError("tooLarge")
+        case LimitError() if is_overload(cause):
+            error = ChatError("unavailable", "The service is busy. Try again in a moment.")
+            error.retry_after_ms = cause.detail.get("retryAfterMs", 0)
+            return error
         case UnavailableError() | LimitError():
             return ChatError("unavailable")
     return ChatError("failed")

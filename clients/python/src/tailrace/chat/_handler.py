@@ -90,8 +90,9 @@ async def _serve(
                 await _ask(chat, body, key, answer, response.set_result, trust_parts=trust_parts)
     except Exception as cause:
         error = backend_error_of(cause, backend.store)
-        # Several devices are no fault.
-        if error.reason not in ("stale", "gone") and not isinstance(error, BadRequestError):
+        # Several devices are no fault, and the nodes report their own overload.
+        is_expected = error.reason in ("stale", "gone") or error.retry_after_ms is not None
+        if not is_expected and not isinstance(error, BadRequestError):
             logger.exception("A chat below %s has failed", prefix)
         if not response.done():
             response.set_result(_response_to(error))
@@ -119,9 +120,12 @@ async def _ask(
         raise outdated
     # Parsing and hashing a large body each take a while.
     await asyncio.sleep(0)
-    request, writer = TurnRequest(body, key, trusts_parts=trust_parts), AnswerWriter(chat)
+    request = TurnRequest(body, key, trusts_parts=trust_parts)
+    writer = AnswerWriter(chat, awaits_admission=not request.retries)
     try:
-        stored, messages = await chat.change(lambda state: add_turn(chat, state, request, writer))
+        stored, messages = await chat.change(
+            lambda state: add_turn(chat, state, request, writer), lambda: chat.guess(request.has_seen)
+        )
     except BaseException as error:
         writer.release()
         if isinstance(error, Exception):
@@ -150,7 +154,7 @@ async def _ask(
     finally:
         await waking
         async with logged(f"move the answer of {chat.stream.name}"):
-            if not await chat.move_answer():
+            if not await chat.move_answer(writer.own_answer()):
                 await discard(writer.stream)
 
 
@@ -173,7 +177,8 @@ def _events(accepted: Json | None) -> Response:
 def _response_to(error: ChatError) -> Response:
     if isinstance(error, BadRequestError):
         return PlainTextResponse(str(error), error.status)
-    return _json({"chatError": error.reason, "message": str(error)}, error.status)
+    fields = {"chatError": error.reason, "message": str(error), "retryAfterMs": error.retry_after_ms}
+    return _json(present(fields), error.status)
 
 
 def _json(value: Json, status: int = 200) -> Response:

@@ -2,6 +2,7 @@
 
 from collections.abc import Awaitable, Callable
 from datetime import datetime
+from typing import NamedTuple
 
 from .._errors import Json
 from ._errors import ChatError
@@ -16,16 +17,35 @@ _RECORD_TRIES_MAX = 1_000
 """Each of these tries has lost to a piece of another writer."""
 
 
+class Snapshot(NamedTuple):
+    state: State
+    size: int
+    position: str | None
+
+
 class ChatLog:
     """A chat, as far as it was read. `on_size` gets its bytes after each record, and may raise."""
 
     def __init__(self, records: Records, on_size: Callable[[int], None]) -> None:
         self.records = records
         self.size = 0
+        self.appended = 0
+        """The number of entries that were appended through this object."""
         self._fold = Fold(State())
         self._on_size = on_size
         self._position: str | None = None
         self._pieces: dict[str, list[str]] = {}
+
+    def state(self) -> State:
+        return self._fold.state()
+
+    def snapshot(self) -> Snapshot:
+        return Snapshot(self.state(), self.size, self._position)
+
+    def restore(self, snapshot: Snapshot) -> None:
+        """Pieces without their commit are lost. Their writer begins again, because an entry has followed them."""
+        self._on_size(snapshot.size)
+        self._fold, self.size, self._position = Fold(snapshot.state), snapshot.size, snapshot.position
 
     async def read_on(self) -> State:
         pace = Pace()
@@ -54,9 +74,15 @@ class ChatLog:
             await check_room(size)
         position = self._position
         for part in parts:
-            position = await self._append_record(position, dumps(header | part), entry["title"], created)
+            text = dumps(header | part)
+            position = await self._append_record(position, text, entry["title"], created)
             if position is None:
                 return False
+        self.appended += 1
+        # The next read gets an entry that took pieces.
+        if len(parts) == 1:
+            self._fold.add(loads(text))
+            self.size, self._position = self.size + len(text.encode()), position
         return True
 
     async def _append_record(self, after: str | None, text: str, title: str, created: datetime | None) -> str | None:

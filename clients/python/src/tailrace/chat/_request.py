@@ -41,6 +41,8 @@ class TurnRequest:
         self.continues: str | None = intent.get("continues")
         self.tab: str | None = intent.get("tab")
         self.has_seen_turn = isinstance(self._seen, str)
+        self.retries = intent.get("retries") is True
+        """Whether the page asks again, so that the backend needn't wait for an overloaded cluster."""
         self.expects_store = intent.get("store") is True
         asks = self.continues is None and self._sent and self._sent[-1].get("role") != "assistant"
         self._question = self._sent[-1] if asks else None
@@ -61,6 +63,10 @@ class TurnRequest:
             occasion = [continued and len(continued["parts"]), body.get("trigger") == "regenerate-message" and key]
             asked = asked if has_list else self._question
         self.hash = hashlib.sha256(dumps([occasion, self.continues, asked, results]).encode()).hexdigest()[:32]
+
+    def has_seen(self, state: State) -> bool:
+        """Whether the tab's last turn is that of this state."""
+        return bool(self._seen == (state.turns[-1].answer_id if state.turns else None))
 
     def repeated_in(self, state: State) -> StoredTurn | None:
         """The turn that an earlier try of this request has added."""

@@ -8,11 +8,11 @@ import contextlib
 import re
 from typing import Any
 
-from .._errors import Json
+from .._errors import Json, LimitError
 from ._answer import AnswerWriter
 from ._calls import is_call
 from ._chat import Chat, discard, logged
-from ._errors import ChatError, too_large
+from ._errors import ChatError, chat_error_of, too_large
 from ._pace import Pace
 from ._request import TurnRequest
 from ._state import State, StoredTurn, index_of, title_of
@@ -37,6 +37,13 @@ async def add_turn(
         entry["regenerates"] = True
     if chat.log.size + len(dumps(entry).encode()) > chat.backend.chat_max_bytes:
         raise too_large(chat.backend.chat_max_bytes)
+    if previous:
+        # An overloaded cluster must reject the question before it changes anything. At a quota, the move makes room.
+        try:
+            await writer.create()
+        except LimitError as error:
+            if chat_error_of(error).reason != "quota":
+                raise
     if previous and is_running:
         await chat.stop(previous["answerId"])
         return None

@@ -6,7 +6,7 @@
 
 import { create, toBinary } from "@bufbuild/protobuf";
 import { isRefused } from "../base/http2-errors.ts";
-import type { EventLoop } from "../host/clock.ts";
+import type { EventLoop, Timer } from "../host/clock.ts";
 import type { Hash } from "../host/hash.ts";
 import type { Epochs } from "../model/epochs.ts";
 import type { BatchTrace, ReplicationTraces } from "../model/trace.ts";
@@ -48,6 +48,8 @@ export class FollowerSession implements StreamReader, BatchReader {
   /** The receipt to send, or 0. */
   #receipt = 0;
   #isFlushDue = false;
+  /** Sends the messages that nobody waits for, unless others take them along. */
+  #heldTimer: Timer | undefined;
   /** When the first bytes of an incomplete response arrived. */
   #partSinceMs: number | undefined;
   #reportedAtMs = Number.NEGATIVE_INFINITY;
@@ -66,17 +68,22 @@ export class FollowerSession implements StreamReader, BatchReader {
   /** Queues messages behind all earlier ones. */
   send(messages: readonly FollowerMessage[]): void {
     if (this.#isEnded) return;
+    const { driver, clock } = this.#options;
     for (const message of messages) {
       if (endsFetch(message)) this.#pieces.drop(message.group);
-      const isUnread = message.kind === "ack" && this.#options.driver.dormancy.checkUnread(message.group);
+      const isUnread = message.kind === "ack" && driver.dormancy.checkUnread(message.group);
       this.#unsent.push(isUnread ? { ...message, isUnread } : message);
     }
     if (this.#unsent.length > smallMax) this.end();
-    this.#flushSoon();
+    // Nobody waits for the `unfetch` of a deleted stream. It still precedes the next heartbeat response.
+    const mayWait = messages.every((one) => one.kind === "unfetch" && driver.core.group(one.group) === undefined);
+    if (mayWait) this.#heldTimer ??= clock.after(driver.options.settings.heartbeatMs, () => this.#flushSoon());
+    else this.#flushSoon();
   }
 
   end(): void {
     this.#isEnded = true;
+    this.#heldTimer?.cancel();
     this.#call.cancel();
   }
 
@@ -132,6 +139,8 @@ export class FollowerSession implements StreamReader, BatchReader {
 
   /** Sends all that is queued as one request, at the end of this iteration. A full window makes the queue grow. */
   #flushSoon(): void {
+    this.#heldTimer?.cancel();
+    this.#heldTimer = undefined;
     if (this.#isFlushDue) return;
     this.#isFlushDue = true;
     this.#options.clock.atIterationEnd(() => {

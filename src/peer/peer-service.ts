@@ -75,12 +75,13 @@ export class PeerSessions {
       const range = await this.#driver().range(toPosition(group, "group"), toPosition(from, "from"), most);
       return { batches: range.batches, baseIndex: fromPosition(range.baseIndex) };
     },
-    confirm: async ({ clusterId, group }: ConfirmRequest) => {
+    confirm: async ({ clusterId, group, replica: follower, term }: ConfirmRequest) => {
       this.#checkCluster(clusterId, "");
       const replica = this.#driver().group(toPosition(group, "group"));
       if (!replica) throw leaderOnlyError("this node does not have the stream", { reason: Reason.NOT_READY });
+      const witness = follower === "" ? undefined : { replica: follower, term: toPosition(term, "term") };
       // The read index: all appends that were acknowledged before this call are below it.
-      const index = await asLeader(() => replica.linearize());
+      const index = await asLeader(() => replica.linearize(witness));
       return { index: fromPosition(index), voterNodeIds: replica.voters.map(nodeOfReplica) };
     },
     close: async ({ clusterId, group }: CloseRequest) => {

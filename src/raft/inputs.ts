@@ -12,6 +12,7 @@ import type {
   PreviousBatch,
   RaftCall,
   ReplicaId,
+  Witness,
 } from "./types.ts";
 
 /**
@@ -50,7 +51,7 @@ export type GroupInput =
     }
   /** A request needs a leader, for example an append. */
   | { readonly kind: "leaderNeeded" }
-  | { readonly kind: "linearize"; readonly read: number }
+  | { readonly kind: "linearize"; readonly read: number; readonly witness?: Witness | undefined }
   | { readonly kind: "change"; readonly voters: readonly ReplicaId[]; readonly force: boolean }
   | { readonly kind: "transfer"; readonly to: ReplicaId | undefined }
   /**

@@ -80,7 +80,7 @@ export function stepInput(g: Group, input: GroupInput, context: StepContext): vo
     case "linearize":
       needLeader(g, context);
       campaignIfOnlyVoter(g, context);
-      onLinearize(g, input.read, context);
+      onLinearize(g, input, context);
       return;
     case "change":
       needLeader(g, context);

@@ -111,6 +111,12 @@ export type FollowerMessage =
   /** Acknowledges heartbeat `n`. */
   | { readonly kind: "heartbeatResponse"; readonly n: number };
 
+/** A replica that asks the leader for a read index, and its term after the read began. */
+export interface Witness {
+  readonly replica: ReplicaId;
+  readonly term: number;
+}
+
 export type Fetch = Extract<FollowerMessage, { kind: "fetch" }>;
 
 /** The sender's commit index. */

@@ -32,6 +32,7 @@ import {
   type NodeId,
   nodeOf,
   type ReplicaId,
+  type Witness,
 } from "../raft/types.ts";
 import { decodeVoters, encodeCheckpoint, encodeVoters } from "../wire/checkpoint.ts";
 import { controlKinds } from "../wire/control-kinds.ts";
@@ -228,6 +229,11 @@ export class ReplicaGroup implements StateMachine, Consensus {
   get leadingTerm(): number | undefined {
     const { state } = this;
     return state?.role.kind === "leader" ? state.term : undefined;
+  }
+
+  get witness(): Witness | undefined {
+    const { state } = this;
+    return state?.role.kind === "follower" ? { replica: this.self, term: state.term } : undefined;
   }
 
   get isTermDurable(): boolean {
@@ -487,7 +493,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
   }
 
   /** Resolves with a read index, which is above every batch acknowledged before the call. @throws {NotLeaderError} */
-  linearize(): Promise<number> {
+  linearize(witness?: Witness): Promise<number> {
     if (this.isDormant) this.requestLeader();
     // The core doesn't answer for a group that it doesn't know.
     if (this.hasEnded || !this.state) return Promise.reject(this.notLeader());
@@ -496,7 +502,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     return new Promise((resolve, reject) => {
       this.#reads ??= new Map();
       this.#reads.set(read, { resolve, reject });
-      this.submit({ kind: "linearize", read });
+      this.submit({ kind: "linearize", read, witness });
     });
   }
 

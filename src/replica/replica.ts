@@ -17,6 +17,7 @@ import { limitExceeded, type TailraceError } from "../model/errors.ts";
 import { type Limits, limitName } from "../model/limits.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
 import { hasLocalRetention } from "../model/stream-settings.ts";
+import type { Witness } from "../raft/types.ts";
 import type { CheckpointState } from "../wire/checkpoint.ts";
 import { controlKinds } from "../wire/control-kinds.ts";
 import { decodeStoredCheckpoint, segmentLimitsOf } from "./checkpoints.ts";
@@ -280,8 +281,8 @@ export class Replica implements ReplicaMachine {
   }
 
   /** Resolves once `commit` covers every batch that any node acknowledged before the call. @throws {NotLeaderError} */
-  async confirm(): Promise<void> {
-    const index = await this.#consensus.linearize();
+  async confirm(witness?: Witness): Promise<void> {
+    const index = await this.#consensus.linearize(witness);
     await this.#until(() => this.commit.index >= index);
   }
 

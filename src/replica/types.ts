@@ -8,6 +8,7 @@
 import type { AppendedBatch, GroupLog, LogPosition, Proposal } from "../log/state/types.ts";
 import type { BatchHeader } from "../model/batch.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
+import type { Witness } from "../raft/types.ts";
 import type { CheckpointState, StoredProducer, StoredReplica } from "../wire/checkpoint.ts";
 import { initialFacts } from "../wire/control-kinds.ts";
 
@@ -80,6 +81,8 @@ export interface ReplicaStatus {
   readonly leadership: Leadership;
   /** The term that this replica leads; undefined if it doesn't lead. */
   readonly leadingTerm: number | undefined;
+  /** Defined for a follower. It saves the leader a heartbeat, if it is taken after the read has begun. */
+  readonly witness?: Witness | undefined;
   /** How long this replica has been awake without word from a leader. */
   readonly leaderlessMs: number;
   readonly isSoleVoter: boolean;
@@ -141,7 +144,7 @@ export interface Consensus extends ReplicaStatus {
   /** Appends a batch; resolves when it is committed. */
   append(proposal: Proposal): Promise<AppendedBatch>;
   /** Resolves with a read index, which is above every batch that any node acknowledged before the call. */
-  linearize(): Promise<number>;
+  linearize(witness?: Witness): Promise<number>;
   /** Drops the files below a committed checkpoint. @throws {NoSpaceError} The files are kept. */
   truncatePrefix(baseIndex: number): Promise<void>;
   /** The state machine was loaded. Drops files below `logStart` that remained after a crash. */

@@ -13,6 +13,8 @@ const fartherMaxMs = 3;
 
 /** Whether neither a reader at `node` nor the commit of an append depends on the message. */
 export function mayWait(core: RaftNode, node: NodeId, message: LeaderMessage): boolean {
+  // The follower of a deleted stream learns of that from the catalogue.
+  if (message.kind === "notLeader") return core.group(message.group) === undefined;
   if (message.kind !== "batches" && message.kind !== "commit") return false;
   const g = core.group(message.group);
   const fetch = g && pendingFetchOf(g, node);

@@ -260,7 +260,8 @@ export class ClusterStream implements ServedStream {
   async #readIndexAt(node: string, callOptions: PeerCallOptions): Promise<number> {
     try {
       const { peers } = this.#context;
-      const request = { clusterId: peers.clusterId, group: fromPosition(this.id) };
+      const { replica = "", term = 0 } = this.#local.log.replica?.status.witness ?? {};
+      const request = { clusterId: peers.clusterId, group: fromPosition(this.id), replica, term: fromPosition(term) };
       const { index } = await callPeer(peers, node, PeerService.method.confirm, request, callOptions);
       return toPosition(index, "index");
     } catch (error) {

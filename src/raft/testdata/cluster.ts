@@ -95,11 +95,13 @@ export class Cluster implements World {
     this.#lines.push(group === 1 ? line : `group ${group}: ${line}`);
   }
 
-  /** A client reads from a node. */
-  read(node: NodeId, group: number): void {
+  /** A client reads from a node. @param asker The node that the client called, if it asks for the read index. */
+  read(node: NodeId, group: number, asker?: NodeId): void {
+    const g = asker === undefined ? undefined : this.machine(asker).raft?.group(group);
+    const witness = g && { replica: g.self, term: g.term };
     this.#reads += 1;
     this.#readFloors.set(this.#reads, this.invariants.committed(group));
-    this.machine(node).stepGroup(group, { kind: "linearize", read: this.#reads });
+    this.machine(node).stepGroup(group, { kind: "linearize", read: this.#reads, witness });
   }
 
   /** Delivers all messages, and those that result from them. No time passes. */

@@ -12,8 +12,8 @@
  * - `run 1500ms`: lets time pass, and delivers messages. `tick 1500ms`: lets time pass without messages. `settle`:
  *   delivers all messages in flight. `stall 2000ms`: no node runs for that time, and then the timers fire first.
  * Requests:
- * - `append 1 "a" "b" [kib=700]`, `checkpoint 1`, `trim 1 to 4`, `read 1`, `change 1 voters=(1,2) [force]`,
- *   `transfer 1 [-> 2]`.
+ * - `append 1 "a" "b" [kib=700]`, `checkpoint 1`, `trim 1 to 4`, `read 1 [for 2]`,
+ *   `change 1 voters=(1,2) [force]`, `transfer 1 [-> 2]`.
  * - `hint 3 -> 4`: the driver of 3 names 4 as a replica of the group.
  * - `leave 2`: the node wants to delete its replica, and asks the leader. `stay 2`: it keeps the replica.
  * - `close 2`: the node closes the group. `known 2 below 5`: the node knows the catalogue below index 5.
@@ -127,7 +127,7 @@ export class Session {
         this.#machine(first).trim(group, Number(words[2]));
         return;
       case "read":
-        cluster.read(first, group);
+        cluster.read(first, group, second === "for" ? words[2] : undefined);
         return;
       case "change": {
         const voters = list(options.get("voters")).map(replicaOf);

@@ -185,6 +185,8 @@ export class SimClient {
       linearizable: consistency.kind === "linearizable",
       ...(consistency.kind === "atLeast" ? { atLeast } : {}),
       maxBytes: this.#random.pick([1, 1000, 1 << 20]),
+      // Some reads begin at a follower, which asks the leader.
+      witness: what < 0.2 ? this.#nodes[from % this.#nodes.length]?.process?.driver.group(group)?.witness : undefined,
     };
     const invoked = this.#histories.now();
     const isLocal = consistency.kind !== "linearizable";

@@ -238,7 +238,9 @@ export class Invariants {
     const watched = g && this.#watchedOf(node, g);
     if (!g || !watched) return;
     if (input.kind === "appended") for (const batch of input.batches) this.#appended(g, watched, batch);
-    if (input.kind === "linearize") watched.reads.set(input.read, this.#factsOf(g.group).acknowledgedEnd);
+    // A read with a witness has begun earlier. The check of the clients' histories covers it.
+    if (input.kind === "linearize" && !input.witness)
+      watched.reads.set(input.read, this.#factsOf(g.group).acknowledgedEnd);
   }
 
   #effect(node: NodeId, effect: Effect, groupOf: GroupOf): void {

@@ -6,6 +6,7 @@
 import type { ProducerPosition } from "../../model/batch.ts";
 import { TailraceError } from "../../model/errors.ts";
 import { defaultLimits } from "../../model/limits.ts";
+import type { Witness } from "../../raft/types.ts";
 import { hexOf } from "../../replica/core-batch.ts";
 import { Replica, type SharedLimits } from "../../replica/replica.ts";
 import { ClosedError } from "../../replica/replica-errors.ts";
@@ -112,10 +113,10 @@ export class SimStream implements RetainedStream {
   /** Reads committed batches. A linearizable read includes everything that was acknowledged before the call. */
   async read(
     from: number,
-    options: { linearizable: boolean; atLeast?: number; maxBytes: number },
+    options: { linearizable: boolean; atLeast?: number; maxBytes: number; witness?: Witness | undefined },
   ): Promise<ReadResponse> {
     const { linearizable, atLeast = 0 } = options;
-    if (linearizable) await this.#replica.confirm();
+    if (linearizable) await this.#replica.confirm(options.witness);
     else if (this.#replica.isIncomplete) this.#replica.seekLeader();
     if (!linearizable) await this.#until(() => !this.#replica.isIncomplete && this.#replica.commit.offset >= atLeast);
     const before = this.#stream.highWatermark;

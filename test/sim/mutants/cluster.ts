@@ -597,6 +597,24 @@ export const cluster: Mutants = {
       runs: { seeds: 30, profile: "cut-off leader", says: /invariant 8: / },
     },
     {
+      broken: "a follower of a later term confirms a read",
+      rule: "witness-of-this-term",
+      instead: "",
+      fails: "src/raft/scripts.slow.test.ts > read-for-follower",
+    },
+    {
+      broken: "a follower confirms a read although it is no majority with the leader",
+      rule: "witness-makes-majority",
+      instead: "return true;",
+      fails: "src/raft/scripts.slow.test.ts > read-for-minority",
+    },
+    {
+      broken: "a new leader answers a follower's read before it knows what is committed",
+      rule: "witness-awaits-commit",
+      instead: "",
+      fails: "src/raft/scripts.slow.test.ts > read-for-waits",
+    },
+    {
       broken: "a new leader answers reads before it knows what is committed",
       rule: "confirm-commit-first",
       instead: "const confirmed = true;",

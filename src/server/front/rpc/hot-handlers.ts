@@ -111,6 +111,7 @@ export function hotHandlers(api: FrontContext): ReadonlyMap<Endpoint, HotHandler
     [streamService.createStream, onMessages(api, streamService.createStream)],
     [streamService.keepAlive, onMessages(api, streamService.keepAlive)],
     [streamService.closeStream, onMessages(api, streamService.closeStream)],
+    [streamService.deleteStream, onMessages(api, streamService.deleteStream)],
   ]);
 }
 

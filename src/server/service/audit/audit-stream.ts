@@ -17,8 +17,8 @@ export const queueMaxLength = 4 << 20;
 const batchMaxEntries = 100;
 /** Pause after a failed append. */
 const retryAfterMs = 1_000;
-/** After an append, later entries wait this long for each of its entries. So batches grow from ten entries a second on. */
-const collectMsPerEntry = 100;
+/** After an append, later entries wait this long for each of its entries. So batches grow from four entries a second on. */
+const collectMsPerEntry = 250;
 const collectMaxMs = 1_000;
 
 /**

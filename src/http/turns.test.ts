@@ -78,6 +78,19 @@ test("the event loop runs after each quantum, which is longer for a sole client"
   assert.equal(await longestIterationMs(flood("greedy", 200, 0.5)), quantumMs);
 });
 
+test("a backend has the quantum of each active user, for its calls only", async () => {
+  const { turns, flood, longestIterationMs } = newThread();
+  const serve = (users: number) => {
+    for (let at = 0; at < users; at++) void turns.take(takerOf(`user ${at}`, { isUser: true }));
+  };
+  serve(3);
+  assert.equal(await longestIterationMs(flood("backend", 200, 0.5)), 3 * quantumMs);
+  serve(100);
+  assert.equal(await longestIterationMs(flood("backend", 200, 0.5)), soleQuantumMs);
+  assert.equal(await longestIterationMs(flood("backend", 200, 0.5, "bulk")), quantumMs);
+  assert.equal(await longestIterationMs(flood("user", 200, 0.5)), quantumMs);
+});
+
 test("a round is bounded however many clients wait, each gets its turn, and probes pass", async () => {
   const { done, flood, take, longestIterationMs } = newThread();
   const floods = Promise.all(Array.from({ length: 200 }, (_, at) => flood(`${at}`, 20, 1)));

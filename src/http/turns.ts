@@ -3,6 +3,7 @@
  * - Work for a client asks for a turn before each step. The time until the next request is charged to that client.
  * - In a *round*, each client has a quantum. A client that stays within it doesn't wait. The further steps of any other
  *   client wait, in order, for the next rounds.
+ * - A backend works for all users, so it has the quantum of each one that is active.
  * - Raft, gossip and the disk ask for no turns. The event loop serves them between any two rounds.
  * - An append needs a dozen iterations of the event loop, on two nodes, and would meet a greedy client's step in each.
  *   So while other clients are active, a user that has had more than its share of the time sits out rounds.
@@ -14,11 +15,13 @@ import { setNewest } from "../base/bounded-map.ts";
 import type { EventLoop, Timer } from "../host/clock.ts";
 import type { Limits } from "../model/limits.ts";
 import type { Lane } from "../model/turn-lane.ts";
-import { ActiveClients } from "./active-clients.ts";
+import { ActiveClients, activeMs } from "./active-clients.ts";
 
 export const quantumMs = 2;
 /** For a client that has the cluster to itself. A longer quantum makes larger batches. */
 export const soleQuantumMs = 20;
+/** A backend's quantum stops growing with this number of active users. */
+const servedUsersMax = soleQuantumMs / quantumMs;
 /** Limit on a round, however many clients there are. */
 export const roundMaxMs = 25;
 /** A longer step is probably a pause of the whole process, which the client didn't cause. */
@@ -84,6 +87,8 @@ export class Turns {
   readonly #waiting = new Map<Account, Waiters>();
   /** By lane and user: when its share will have paid for the time that it has used. */
   readonly #paidAtMs = new Map<string, number>();
+  /** When the latest users had a round. */
+  readonly #servedAtMs = new Map<string, number>();
   /** Undefined between rounds. */
   #roundEndMs: number | undefined;
   #charged: Account | undefined;
@@ -189,7 +194,9 @@ export class Turns {
     const { client, isUser, lane } = account;
     const isShared = this.clients.hasOtherThan(client, nowMs);
     const debtMs = Math.min(Math.max(account.spentMs - account.creditMs, 0), debtMaxMs);
-    account.creditMs = (isShared ? quantumMs : soleQuantumMs) - debtMs;
+    if (isUser) setNewest(this.#servedAtMs, client, nowMs, servedUsersMax);
+    const quanta = isUser || lane !== "calls" ? 1 : this.#activeUsers(nowMs) || 1;
+    account.creditMs = (isShared ? quanta * quantumMs : soleQuantumMs) - debtMs;
     account.spentMs = 0;
     account.claimedMs = 0;
     account.isExact = isUser && isShared;
@@ -197,6 +204,12 @@ export class Turns {
     account.restsUntilMs = isShared ? restsUntilMs : 0;
     if (restsUntilMs > nowMs || this.#waiting.has(account)) this.clients.refresh(client, nowMs);
     this.#accounts[lane].set(client, account);
+  }
+
+  #activeUsers(nowMs: number): number {
+    let count = 0;
+    for (const atMs of this.#servedAtMs.values()) if (atMs > nowMs - activeMs) count++;
+    return count;
   }
 
   #restEndMs({ client, lane }: Account): number {

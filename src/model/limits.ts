@@ -86,7 +86,7 @@ export const defaultLimits: Limits = {
   requestMaxBytes: (8 << 20) + (64 << 10),
   streamsMax: 10_000,
   streamCreationsMaxPerS: 100,
-  overloadDelayMs: 10,
+  overloadDelayMs: 40,
   clientConnectionsMax: 5_000,
   clientCallsMax: 20_000,
   clientTailsMax: 10_000,

@@ -18,6 +18,11 @@ interface Arrivals {
   readonly lastsMs: number;
   /** The time before its first record. */
   readonly thinksMs?: number;
+  readonly hasWriterTimeout?: boolean;
+}
+
+function streamOf(client: string, openEnd: () => number | undefined = () => 0) {
+  return { name: "answer", client, hasWriterTimeout: false, openEnd };
 }
 
 class Model {
@@ -66,11 +71,12 @@ class Model {
     return { lowest: Math.min(...loads), highest: Math.max(...loads), rejected };
   }
 
-  #begin(client: string, { lastsMs, thinksMs = 0 }: Arrivals): void {
+  #begin(client: string, { lastsMs, thinksMs = 0, hasWriterTimeout = false }: Arrivals): void {
     const beginMs = this.#clock.monotonicMs() + thinksMs * (0.5 + this.#random.fraction());
     const answer = { beginMs, leftMs: lastsMs * (0.5 + this.#random.fraction()), end: 1 };
-    this.admission.check(client, "answer");
-    this.admission.admit(client, () => (answer.leftMs > 0 ? answer.end : undefined));
+    const stream = { ...streamOf(client, () => (answer.leftMs > 0 ? answer.end : undefined)), hasWriterTimeout };
+    this.admission.check(stream);
+    this.admission.admit(stream);
     this.#answers.add(answer);
   }
 
@@ -97,10 +103,12 @@ for (const [name, arrivals, options] of [
   ["answers of 5 s", timesCapacity(2), {}],
   ["answers of 60 s", timesCapacity(2, 60_000), {}],
   ["answers that begin after 3 s", { ...timesCapacity(2, 10_000), thinksMs: 3_000 }, {}],
+  ["answers with a writer timeout", { ...timesCapacity(2), hasWriterTimeout: true }, {}],
+  ["four times the capacity", timesCapacity(4), {}],
   ["one client", { ...timesCapacity(2), client: "backend" }, {}],
   ["another node that is busy", timesCapacity(2), { isRemote: true }],
 ] as const) {
-  test(`at twice the capacity, the load stays near the capacity: ${name}`, async () => {
+  test(`above the capacity, the load stays near it: ${name}`, async () => {
     const model = new Model(options);
     const onset = await model.run(60, arrivals);
     const { lowest, highest } = await model.run(60, arrivals);
@@ -119,19 +127,36 @@ test("overload is reported, and ends with the load", async () => {
   assert.deepEqual((await model.run(20, timesCapacity(0.75))).rejected, []);
   const { rejected } = await model.run(30, timesCapacity(3));
   const waitsS = rejected.map(({ retryAfterMs }) => Math.round(retryAfterMs / 1000));
-  assert.deepEqual([Math.min(...waitsS), Math.max(...waitsS)], [1, 10]);
+  assert.deepEqual([Math.min(...waitsS), Math.max(...waitsS)], [1, 3]);
   assert.deepEqual([admission.rejectedCount, warnings.length, admission.notices().length], [rejected.length, 1, 1]);
-  await model.run(2, timesCapacity(0.75));
+  await model.run(5, timesCapacity(0.75));
   assert.deepEqual([(await model.run(20, timesCapacity(0.75))).rejected, admission.notices()], [[], []]);
+});
+
+test("the limit follows a change of the capacity within seconds", async () => {
+  const model = new Model();
+  model.otherDelayMs = 100;
+  await model.run(20, timesCapacity(4));
+  model.otherDelayMs = 0;
+  await model.run(8, timesCapacity(4));
+  const { lowest, highest } = await model.run(10, timesCapacity(4));
+  assert.ok(lowest > 0.8 && highest < 1.3, `${lowest} to ${highest}`);
+});
+
+test("a question that has got the stream for its answer gets the one for its chat", async () => {
+  const answers = { ...timesCapacity(4), client: "answer", hasWriterTimeout: true };
+  const chats = { perS: 100, lastsMs: 1, thinksMs: Number.POSITIVE_INFINITY, client: "chat" };
+  const { rejected } = await new Model().run(30, answers, chats);
+  assert.deepEqual(new Set(rejected.map(({ client }) => client)), new Set(["answer"]));
 });
 
 test("streams that overload slows down keep their slots", async () => {
   const clock = new ManualClock();
   const admission = new Admission({ delayMaxMs: 10, delayMs: () => 200, clock, random: () => 0, warn() {} });
-  const admit = () => admission.admit("backend", () => Math.floor(clock.monotonicMs() / 3_000));
+  const admit = () => admission.admit(streamOf("backend", () => Math.floor(clock.monotonicMs() / 8_000)));
   for (let count = 0; count < slotsMin; count++) admit();
-  await clock.pass(11_500);
-  assert.throws(() => admission.check("backend", "answer"), /is overloaded/);
+  await clock.pass(31_000);
+  assert.throws(() => admission.check(streamOf("backend")), /is overloaded/);
 });
 
 test("a short delay from other work causes no lasting rejections", async () => {
@@ -150,10 +175,10 @@ test("a backlog of creations is limited before any stream is live, but only with
   let delayMs = 0;
   const options = { delayMaxMs: 10, delayMs: () => delayMs, clock: new ManualClock(), random: () => 0, warn() {} };
   const admission = new Admission(options);
-  admission.check("backend", "answer", 10 * waitingMax);
+  admission.check(streamOf("backend"), 10 * waitingMax);
   delayMs = 200;
-  admission.check("backend", "answer", waitingMax - 1);
-  assert.throws(() => admission.check("backend", "answer", waitingMax), /is overloaded/);
+  admission.check(streamOf("backend"), waitingMax - 1);
+  assert.throws(() => admission.check(streamOf("backend"), waitingMax), /is overloaded/);
 });
 
 test("greedy clients whose streams never end don't lock out a modest one", async () => {

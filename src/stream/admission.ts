@@ -2,8 +2,10 @@
  * Rejects new streams under overload, so that those that have begun keep their pace. It runs where streams are created:
  * on the leader of the catalogue.
  * - The signal is a standing delay, as in CoDel: that of the busiest voter's event loop. Disks and links don't add to it.
- * - A stream costs little when it is admitted, and most in the seconds after. A limit on the rate of creations would
- *   therefore oscillate. This limit is on *slots*: a new stream holds one until it is closed or goes quiet.
+ * - A new stream holds a *slot* until it is closed or goes quiet. Under overload, each check allows a few more or fewer
+ *   slots than were just in use. So new streams take the places of those that end, and no estimate can go stale.
+ * - Streams with a writer timeout and the others have separate slots. A question that has got the stream for its answer
+ *   is then not refused at the stream for its chat.
  * - Only streams with a local replica keep their slots. In a large cluster, they are a sample of all.
  * @module
  */
@@ -13,36 +15,34 @@ import { TailraceError } from "../model/errors.ts";
 import { limitName } from "../model/limits.ts";
 import type { Notice } from "../model/notice.ts";
 
-/** With fewer live streams, the delay has another cause, and rejecting streams wouldn't help. */
+/** With fewer live streams, the delay has another cause. A stream is live if it has a writer timeout, or has started. */
 export const slotsMin = 64;
 /** With a standing delay, at most this many creations wait for their commit. In a surge, no stream gets to be live. */
 export const waitingMax = 128;
 const checkIntervalMs = 250;
-/** The largest change of the limit in one check. With more, streams that begin after seconds make it oscillate. */
-const stepMax = 0.01;
-/** A stream is live once this many checks have found it longer. One that is filled at once never is. */
-const liveMinGrowths = 3;
-/** A live stream that hasn't grown for this long gives up its slot, until it grows again. */
-const quietMs = 1_000;
-/** The same for a stream that isn't live yet. A model may take seconds for its first word. */
-const startMaxMs = 5_000;
-/** Both times grow by this multiple of the delay. Otherwise streams that overload slows down would make room for more. */
-const delaysPerAppendMax = 40;
-const forgetAfterMs = 60_000;
-/** From half of this number on, quiet streams are forgotten at once. */
+/**
+ * At half or twice the allowed delay, the slots change by this share in the time that a stream takes to start. A change
+ * shows only after that time, so a larger one would oscillate.
+ */
+const changePerStart = 0.08;
+/** Limit on the growth in one check. */
+const stepMax = 0.2;
+/** The weight of one stream in the mean time to start. */
+const startWeight = 0.02;
+/** A stream has started once this many checks have found it longer. One that is filled at once never starts. */
+const startGrowths = 3;
+/** A stream that hasn't grown for this long gives up its slot. A model may take seconds for its first word. */
+const quietMs = 5_000;
+/** That time grows by this multiple of the delay. Otherwise streams that overload slows down would make room for more. */
+const delaysPerAppendMax = 20;
 const trackedMax = 20_000;
-/** The limit is lifted after this long without a rejection. */
-const liftAfterMs = 10_000;
-/** After this many checks in a row with hardly any delay, the limit is far too low, and grows by `calmStep`. */
-const calmChecksMax = 12;
-const calmStep = 0.1;
-const calmMinHeadroom = 0.8;
-const retryMinMs = 1_000;
-const retryMaxMs = 10_000;
+const retryMinMs = 500;
+export const retryMaxMs = 3_000;
 /** Clients are asked to wait longer if their retries would exceed this rate, because rejections are work too. */
-const retriesMaxPerS = 50;
+const retriesMaxPerS = 100;
 /** A voter's report counts for this long. */
 const reportMaxAgeMs = 3_000;
+const noticeMs = 10_000;
 const warnIntervalMs = 60_000;
 
 const overloadNotice: Notice = {
@@ -68,15 +68,12 @@ export interface OtherVoters {
   askDelayMs(node: string): Promise<number | undefined>;
 }
 
-/** Returns a stream's end offset. Undefined if the stream is closed, deleted or only on other nodes. */
-export type OpenEnd = () => number | undefined;
-
-interface Tracked {
+export interface NewStream {
+  readonly name: string;
   readonly client: string;
-  readonly openEnd: OpenEnd;
-  end: number;
-  growths: number;
-  grewAtMs: number;
+  readonly hasWriterTimeout: boolean;
+  /** Returns the stream's end offset. Undefined if the stream is closed, deleted or only on other nodes. */
+  readonly openEnd: () => number | undefined;
 }
 
 export class Admission {
@@ -84,12 +81,8 @@ export class Admission {
   rejectedCount = 0;
   readonly #options: AdmissionOptions;
   readonly #timer: Timer;
-  readonly #tracked = new Set<Tracked>();
-  /** The slots in use, by client. */
-  readonly #slots = new Map<string, number>();
-  /** Undefined unless there is overload. */
-  #limit: { slots: number; neededAtMs: number; hasAdmitted: boolean; hasRejected: boolean } | undefined;
-  #calmChecks = 0;
+  readonly #timed = new Slots();
+  readonly #untimed = new Slots();
   #voters: OtherVoters | undefined;
   readonly #asked = new Set<string>();
   readonly #reports = new Map<string, { readonly delayMs: number; readonly atMs: number }>();
@@ -113,45 +106,30 @@ export class Admission {
    * @param waiting The number of creations that are not committed yet.
    * @throws {TailraceError} `limit`, with a time to retry.
    */
-  check(client: string, stream: string, waiting = 0): void {
+  check(stream: NewStream, waiting = 0): void {
     const { delayMaxMs, clock } = this.#options;
+    if (delayMaxMs === 0) return;
     const nowMs = clock.monotonicMs();
-    if (waiting >= waitingMax && delayMaxMs > 0 && this.#highestDelayMs(nowMs) > delayMaxMs)
-      throw this.#reject(stream, nowMs);
-    const limit = this.#limit;
-    if (limit && this.#slotsSeenBy(client) >= limit.slots) {
-      limit.hasRejected = true;
-      throw this.#reject(stream, nowMs);
-    }
+    const isSurge = waiting >= waitingMax && this.#highestDelayMs(nowMs) > delayMaxMs;
+    if (isSurge || this.#slotsFor(stream).isFullFor(stream.client)) throw this.#reject(stream.name, nowMs);
   }
 
   /** Gives a slot to a stream that has passed all checks. */
-  admit(client: string, openEnd: OpenEnd): void {
-    if (this.#options.delayMaxMs === 0) return;
-    const nowMs = this.#options.clock.monotonicMs();
-    if (this.#limit) this.#limit.hasAdmitted = true;
-    this.#takeSlot(client);
-    if (this.#tracked.size < trackedMax) this.#tracked.add({ client, openEnd, end: 0, growths: 0, grewAtMs: nowMs });
+  admit(stream: NewStream): void {
+    const { delayMaxMs, clock } = this.#options;
+    if (delayMaxMs > 0) this.#slotsFor(stream).take(stream, clock.monotonicMs());
   }
 
   notices(): Notice[] {
-    return this.#options.clock.monotonicMs() < this.#rejectedAtMs + liftAfterMs ? [overloadNotice] : [];
+    return this.#options.clock.monotonicMs() < this.#rejectedAtMs + noticeMs ? [overloadNotice] : [];
   }
 
   stop(): void {
     this.#timer.cancel();
   }
 
-  /** Max-min fairness: the slots that others hold beyond the number that this client asks for don't count against it. */
-  #slotsSeenBy(client: string): number {
-    const wanted = (this.#slots.get(client) ?? 0) + 1;
-    let seen = 0;
-    for (const held of this.#slots.values()) seen += Math.min(held, wanted);
-    return seen;
-  }
-
-  #takeSlot(client: string): void {
-    this.#slots.set(client, (this.#slots.get(client) ?? 0) + 1);
+  #slotsFor({ hasWriterTimeout }: NewStream): Slots {
+    return hasWriterTimeout ? this.#timed : this.#untimed;
   }
 
   #reject(stream: string, nowMs: number): TailraceError {
@@ -175,51 +153,17 @@ export class Admission {
   }
 
   #adjust(): void {
-    const nowMs = this.#options.clock.monotonicMs();
+    const { clock, delayMaxMs } = this.#options;
+    const nowMs = clock.monotonicMs();
     const delayMs = this.#highestDelayMs(nowMs);
-    const live = this.#recount(nowMs, delaysPerAppendMax * Math.max(delayMs - this.#options.delayMaxMs, 0));
-    const limit = this.#limit;
-    if (!limit && [...this.#slots.values()].reduce((sum, held) => sum + held, 0) < slotsMin) return;
+    const isOverloaded = delayMs > delayMaxMs;
+    const ratio = isOverloaded ? 1 - delayMs / delayMaxMs : delayMaxMs / delayMs - 1;
+    // The limit stays while rejected clients may still return. Otherwise they would all be admitted at once.
+    const headroom = isOverloaded || nowMs < this.#rejectedAtMs + retryMaxMs ? ratio : undefined;
+    const quietSinceMs = nowMs - quietMs - delaysPerAppendMax * delayMs;
+    for (const slots of [this.#timed, this.#untimed]) slots.adjust({ headroom, nowMs, quietSinceMs });
+    if (this.#timed.size + this.#untimed.size < slotsMin) return;
     for (const node of this.#voters?.ids() ?? []) if (!this.#asked.has(node)) void this.#ask(node);
-    const headroom = Math.max(1 - delayMs / this.#options.delayMaxMs, -1);
-    this.#calmChecks = headroom > calmMinHeadroom ? this.#calmChecks + 1 : 0;
-    if (!limit) {
-      // The streams that aren't live yet arrived while the delay was building up, so they are already too many.
-      if (headroom < 0 && live >= slotsMin)
-        this.#limit = { slots: live, neededAtMs: nowMs, hasAdmitted: false, hasRejected: false };
-      return;
-    }
-    // The limit moves only while it has an effect. Otherwise it would keep falling while long streams finish.
-    if (headroom < 0 ? limit.hasAdmitted : limit.hasRejected) {
-      const step = this.#calmChecks >= calmChecksMax ? calmStep : stepMax * headroom;
-      limit.slots = Math.max(limit.slots * (1 + step), slotsMin);
-    }
-    if (limit.hasRejected) limit.neededAtMs = nowMs;
-    limit.hasAdmitted = false;
-    limit.hasRejected = false;
-    if (nowMs >= limit.neededAtMs + liftAfterMs || live < slotsMin / 8) this.#limit = undefined;
-  }
-
-  /** Frees the slots of streams that have ended or are quiet. Returns the number of live streams. */
-  #recount(nowMs: number, slackMs: number): number {
-    const keptMs = this.#tracked.size < trackedMax / 2 ? forgetAfterMs : startMaxMs;
-    let live = 0;
-    this.#slots.clear();
-    for (const stream of this.#tracked) {
-      const end = stream.openEnd();
-      if (end !== undefined && end > stream.end) {
-        stream.end = end;
-        stream.growths += 1;
-        stream.grewAtMs = nowMs;
-      }
-      const isLive = stream.growths >= liveMinGrowths;
-      if (end === undefined || nowMs >= stream.grewAtMs + keptMs) this.#tracked.delete(stream);
-      else if (nowMs < stream.grewAtMs + (isLive ? quietMs : startMaxMs) + slackMs) {
-        this.#takeSlot(stream.client);
-        if (isLive) live += 1;
-      }
-    }
-    return live;
   }
 
   #highestDelayMs(nowMs: number): number {
@@ -232,5 +176,77 @@ export class Admission {
     const delayMs = await this.#voters?.askDelayMs(node);
     this.#asked.delete(node);
     if (delayMs !== undefined) this.#reports.set(node, { delayMs, atMs: this.#options.clock.monotonicMs() });
+  }
+}
+
+interface Holder {
+  readonly stream: NewStream;
+  readonly sinceMs: number;
+  end: number;
+  growths: number;
+  grewAtMs: number;
+}
+
+interface Check {
+  /** 1 at half the allowed delay, and -1 at twice that delay. Undefined if no limit is needed. */
+  readonly headroom: number | undefined;
+  readonly nowMs: number;
+  readonly quietSinceMs: number;
+}
+
+class Slots {
+  readonly #holders = new Set<Holder>();
+  readonly #byClient = new Map<string, number>();
+  #limit = Number.POSITIVE_INFINITY;
+  #meanStartMs = startGrowths * checkIntervalMs;
+
+  get size(): number {
+    return this.#holders.size;
+  }
+
+  /** Max-min fairness: the slots that others hold beyond the number that this client asks for don't count against it. */
+  isFullFor(client: string): boolean {
+    if (this.size < this.#limit) return false;
+    const wanted = (this.#byClient.get(client) ?? 0) + 1;
+    let seen = 0;
+    for (const held of this.#byClient.values()) seen += Math.min(held, wanted);
+    return seen >= this.#limit;
+  }
+
+  take(stream: NewStream, nowMs: number): void {
+    if (this.size >= trackedMax) return;
+    this.#holders.add({ stream, sinceMs: nowMs, end: 0, growths: 0, grewAtMs: nowMs });
+    this.#byClient.set(stream.client, (this.#byClient.get(stream.client) ?? 0) + 1);
+  }
+
+  /** Sets the limit to a multiple of the slots in use, then frees those of streams that have ended or are quiet. */
+  adjust({ headroom, nowMs, quietSinceMs }: Check): void {
+    const used = this.size;
+    let live = 0;
+    for (const holder of this.#holders) {
+      const end = holder.stream.openEnd();
+      if (end !== undefined && end > holder.end) {
+        holder.end = end;
+        holder.growths += 1;
+        holder.grewAtMs = nowMs;
+        if (holder.growths === startGrowths)
+          this.#meanStartMs += startWeight * (Math.min(nowMs - holder.sinceMs, quietMs) - this.#meanStartMs);
+      }
+      if (holder.stream.hasWriterTimeout || holder.growths >= startGrowths) live += 1;
+      if (end === undefined || holder.grewAtMs <= quietSinceMs) this.#free(holder);
+    }
+    if (headroom === undefined || live < slotsMin) this.#limit = Number.POSITIVE_INFINITY;
+    else {
+      const step = (headroom * changePerStart * checkIntervalMs) / this.#meanStartMs;
+      this.#limit = Math.max(used * (1 + Math.min(step, stepMax)), slotsMin);
+    }
+  }
+
+  #free(holder: Holder): void {
+    const { client } = holder.stream;
+    const held = (this.#byClient.get(client) ?? 1) - 1;
+    this.#holders.delete(holder);
+    if (held > 0) this.#byClient.set(client, held);
+    else this.#byClient.delete(client);
   }
 }

@@ -81,9 +81,11 @@ export class Creations {
     this.#context.quotas.checkCreation(name, (prefix) => this.#othersUnder(prefix, name));
     if (requester !== undefined) {
       const client = requester.subject ?? requester.address;
-      this.#context.admission?.check(client, name, this.#running.size);
+      const hasWriterTimeout = settings.writerTimeoutS > 0;
+      const stream = { name, client, hasWriterTimeout, openEnd: () => this.#openEnd(name) };
+      this.#context.admission?.check(stream, this.#running.size);
       this.#rate.take(client, name);
-      this.#context.admission?.admit(client, () => this.#openEnd(name));
+      this.#context.admission?.admit(stream);
     }
     return this.begin(name, settings, origin);
   }
@@ -95,7 +97,7 @@ export class Creations {
     return creation;
   }
 
-  /** See `OpenEnd`. */
+  /** See `NewStream.openEnd` in `admission.ts`. */
   #openEnd(name: string): number | undefined {
     if (this.#running.has(name)) return 0;
     const log = this.#streams.named(name)?.log;

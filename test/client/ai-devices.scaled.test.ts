@@ -7,6 +7,7 @@ import { isDeepStrictEqual } from "node:util";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { type ChatStore, deleteChat, type handleChat, moveAnswer } from "../../src/client/ai/index.ts";
 import { postgresStore } from "../../src/client/ai/postgres.ts";
+import { toRequestError } from "../../src/client/common/errors.ts";
 import { connect, type Tailrace } from "../../src/client/index.ts";
 import { createFetchTransport } from "../../src/client/transport/fetch-transport.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
@@ -16,12 +17,12 @@ import { needsPostgres, startPostgres } from "../support/postgres.ts";
 import { repository } from "../support/released.ts";
 import { chooseSeed, seeded } from "../support/seeded.ts";
 import { until } from "../support/until.ts";
-import { approve, asJson, chatApp, isIdle, requestOf, textsOf } from "./support/chat-app.ts";
+import { approve, asJson, chatApp, isIdle, requestOf, said, textsOf, turns } from "./support/chat-app.ts";
 
 const slow = { timeout: 600_000 };
 const steps = 40;
-/** A request makes fewer calls to the cluster and the store. */
-const callsMax = 16;
+/** Most requests make fewer calls to the cluster and the store. */
+const callsMax = 10;
 const firstSeed = chooseSeed("chat devices");
 const data = temporaryFolder();
 const folders = [1, 2, 3].map(() => temporaryFolder());
@@ -52,7 +53,8 @@ test("in PostgreSQL, no turn vanishes, no tool runs twice, and all tabs end equa
 });
 
 async function runAll(store: ChatStore | undefined): Promise<void> {
-  const counts = { turns: 0, payments: 0, deaths: 0, stale: 0 };
+  const counts = { turns: 0, payments: 0, deaths: 0, stale: 0, guessed: 0, conflicts: 0 };
+  await Promise.all([false, true].map((isLater) => dieAtEachCall(store, isLater)));
   await Promise.all(Array.from({ length: runsOf(15) }, (_, at) => run(firstSeed + at, store, counts)));
   console.log(counts);
   assert.ok(Object.values(counts).every((count) => count > 0));
@@ -69,24 +71,59 @@ async function separateHandler(folder: string): Promise<typeof handleChat> {
   return (await import(path.join(folder, copied, "handler.ts"))).handleChat;
 }
 
-/** A backend for one request. It dies just before or after one of its calls. */
-function mortalBackend(store: ChatStore | undefined, halfCalls: number, onDeath: () => void) {
-  let left = halfCalls;
+/** A backend that dies just before or after one of its calls, once `life.halfCalls` is set. */
+function mortalBackend(store: ChatStore | undefined, counts: Record<string, number>) {
+  const life = { halfCalls: Infinity, reads: 0 };
   const step = () => {
-    if (--left > 0) return;
-    if (left === 0) void client.close({ timeoutMs: 0 }).then(onDeath);
+    if (--life.halfCalls > 0) return;
+    if (life.halfCalls === 0) void client.close({ timeoutMs: 0 }).then(() => counts.deaths++);
     throw new ConnectError("the backend is dead", Code.FailedPrecondition);
   };
   const mortal =
     (call) =>
     async (...args) => {
       step();
-      return await Promise.resolve(call(...args)).finally(step);
+      if (call === store?.read || args[0].name === "Read") life.reads++;
+      const calling = Promise.resolve(call(...args));
+      const isConflict = await calling.then(
+        (result) => result === false,
+        (error) => toRequestError(error).reason === "OFFSET_TAKEN",
+      );
+      if (isConflict) counts.conflicts++;
+      step();
+      return await calling;
     };
   const real = createFetchTransport({ baseUrl: node.url });
   const client = connect(node.url, { transport: { ...real, unary: mortal(real.unary.bind(real)) } });
   const mortalStore = store && { read: mortal(store.read), append: mortal(store.append), delete: mortal(store.delete) };
-  return { tailrace: client, store: mortalStore, isDead: () => left <= 0 };
+  return { options: { tailrace: client, store: mortalStore }, life, isDead: () => life.halfCalls <= 0 };
+}
+
+/** The backend of a question without a read dies. A second one gets the repeated request, and a third the next. */
+async function dieAtEachCall(store: ChatStore | undefined, isLater: boolean): Promise<void> {
+  const dieAt = async (halfCalls: number) => {
+    using app = chatApp(tailrace, { store, writerTimeoutMs: 1_000 });
+    const dying = mortalBackend(store, {});
+    const ask = async (text: string, seen: string | null, at: number) => {
+      const body = JSON.stringify({ id: "c", message: said("user", text), chatIntent: { seen } });
+      const response = await handlers[at](requestOf({ body }), { ...app.options, ...(at === 0 && dying.options) });
+      return /"answerId":"(\w+)"/.exec(await response.text())?.[1] ?? null;
+    };
+    const seen = isLater ? await ask("one", null, 0) : null;
+    dying.life.halfCalls = halfCalls;
+    await ask("two", seen, 0);
+    const answerId = await ask("two", seen, 1);
+    // A stream that has no turn stays until its timeout has closed it.
+    await until(async () => (await tailrace.list(`${app.prefix}answers/`)).streams.every(({ closed }) => closed));
+    await ask("three", answerId, 2);
+    const streams = await app.streams();
+    const stored = (await app.stored()).join();
+    assert.match(stored, new RegExp(`^${isLater ? `${turns("one")},` : ""}two,(re |re two)?,${turns("three")}$`));
+    const prompts = app.prompts.filter((messages) => messages.at(-1)?.id === "two");
+    assert.deepEqual([prompts.length <= 1, streams.length], [true, 1], `after ${halfCalls} half calls`);
+    await dying.options.tailrace.close();
+  };
+  await Promise.all(Array.from({ length: 14 }, (_, at) => dieAt(at + 1)));
 }
 
 async function run(seed: number, store: ChatStore | undefined, counts: Record<string, number>): Promise<void> {
@@ -102,19 +139,29 @@ async function run(seed: number, store: ChatStore | undefined, counts: Record<st
   let hasFaults = true;
   let asking = 0;
 
-  const backend = () => mortalBackend(store, fate.between(1, 2 * callsMax), () => counts.deaths++);
+  const doomed = (backend = mortalBackend(store, counts)) => {
+    backend.life.halfCalls = fate.between(1, 2 * callsMax);
+    return backend;
+  };
+  const backends = handlers.map(() => mortalBackend(store, counts));
+  let chosen = 0;
   const fetch = async (_, init) => {
     const { chatIntent, message } = JSON.parse(init.body);
     const fault = hasFaults ? fate.between(1, 12) : 0;
     if (fault === 1) throw new TypeError("Failed to fetch");
-    const mortal = fault >= 10 ? backend() : undefined;
-    const handle = handlers[fate.between(0, handlers.length - 1)];
+    // A backend that has finished the last turn decides the next one without a read.
+    if (fate.between(0, 1) === 0) chosen = fate.between(0, handlers.length - 1);
+    if (backends[chosen].isDead()) backends[chosen] = mortalBackend(store, counts);
+    const backend = fault >= 11 ? doomed(backends[chosen]) : backends[chosen];
+    const { reads } = backend.life;
     asking++;
-    const response = await handle(requestOf(init), { ...app.options, ...mortal }).finally(() => asking--);
+    const options = { ...app.options, ...backend.options };
+    const response = await handlers[chosen](requestOf(init), options).finally(() => asking--);
+    if (response.ok && chatIntent?.seen && backend.life.reads === reads) counts.guessed++;
     if (chatIntent) history.push(`  ${textsOf({ messages: [message] })}: ${response.status}, fault ${fault}`);
     if (response.status === 409) counts.stale++;
     if (response.ok && message?.role === "user") acknowledged.add(message.parts[0].text);
-    if (fault === 2 || mortal?.isDead()) throw new TypeError("Failed to fetch");
+    if (fault === 2 || backend.isDead()) throw new TypeError("Failed to fetch");
     return response;
   };
   const open = (isNew = false) => app.open({ isNew, follow: true, page: { fetch } });
@@ -160,7 +207,7 @@ async function run(seed: number, store: ChatStore | undefined, counts: Record<st
     },
     async delete(tab, step) {
       for (let at = 0; at < step; at++) drop(["ask", "slow", "pay"].map((kind) => kind + at));
-      await deleteChat({ ...app.place, ...backend() }).catch(() => deleteChat(app.place));
+      await deleteChat({ ...app.place, ...doomed().options }).catch(() => deleteChat(app.place));
       await actions.reload(tab);
     },
   };
@@ -186,6 +233,7 @@ async function run(seed: number, store: ChatStore | undefined, counts: Record<st
   }
 
   hasFaults = false;
+  for (const backend of backends) if (!backend.isDead()) backend.life.halfCalls = Infinity;
   // A last question replaces each tab's draft.
   for (const [at, tab] of tabs.entries()) {
     const text = `ask${steps + at}`;

@@ -15,6 +15,7 @@ from psycopg_pool import AsyncConnectionPool
 from starlette.applications import Starlette
 from starlette.routing import Route
 
+from tailrace import LimitError
 from tailrace.chat import ChatError, Chats, handle_chat
 from tailrace.chat.postgres import PostgresStore
 
@@ -112,6 +113,85 @@ async def test_answers_move_into_the_chat_and_reach_the_model(app):
     assert await app.texts() == [("a 😀 \ud83d",), ("a😀\ufffd",), ("c",), ("c",)]
     assert [len(prompt) for prompt in app.prompts] == [1, 3]
     assert await app.streams() == ["live/c_2F1" if app.store else "chats/c_2F1"]
+
+
+async def test_a_question_that_is_answered_at_once_takes_few_requests(app, proxy):
+    async def requests_of(text, seen, **body):
+        proxy.methods.clear()
+        answer_id = await app.ask(text, seen, **body)
+        return answer_id, " ".join(one for one in proxy.methods if not one.startswith("KeepAlive"))
+
+    app.chats = Chats(proxy.client, store=app.store)
+    # A process fetches its stamp once.
+    await app.ask("first", id="other")
+    first, new = await requests_of("a b", None)
+    second, later = await requests_of("c", first)
+    app.chats = Chats(proxy.client, store=app.store)
+    _, elsewhere = await requests_of("d", second)
+    if app.store:
+        assert new == "Read CreateStream Append Append DeleteStream"
+        assert later == "CreateStream Append Append DeleteStream"
+        assert elsewhere == "CreateStream Append Append ListStreams DeleteStream"
+    else:
+        assert new == later == "CreateStream Append Append Append DeleteStream"
+        assert elsewhere == "Read CreateStream Append Append ListStreams Append DeleteStream"
+    assert await app.texts() == [("a b",), ("ab",), ("c",), ("c",), ("d",), ("d",)]
+
+
+async def test_a_backend_that_knows_an_outdated_chat_reads_it(app):
+    knowing, first = app.chats, await app.ask("a")
+    app.chats = Chats(app.client, store=app.store)
+    second = await app.ask("b", first)
+    app.chats = knowing
+    assert (await app.ask("b", first), await app.ask("c", first), len(app.prompts)) == (second, 409, 2)
+    third = await app.ask("c", second)
+    await Chats(app.client, store=app.store).delete(app.prefix, "c/1")
+    assert await app.ask("d", third) == 410
+    await until(lambda: has_no_answers(app))
+
+
+@in_cluster
+async def test_a_late_try_of_the_first_append_does_not_bring_a_deleted_chat_back(app, proxy):
+    app.chats = Chats(proxy.client)
+    await app.ask("first", id="other")
+    with proxy.holding("Append"):
+        await app.ask("secret")
+    assert await app.texts() == [("secret",), ("secret",)]
+    await app.chats.delete(app.prefix, "c/1")
+    await proxy.release()
+    assert await app.streams() == ["chats/other"]
+
+
+@in_cluster
+async def test_a_first_append_whose_response_is_lost_calls_the_model(app, proxy):
+    app.chats = Chats(proxy.client)
+    await app.ask("first", id="other")
+    proxy.methods.clear()
+    proxy.loses_every = 100
+    await app.ask("a")
+    assert (await app.texts(), proxy.losses) == ([("a",), ("a",)], 1)
+
+
+@in_cluster
+async def test_a_question_that_an_overloaded_cluster_rejects_changes_nothing(app, monkeypatch):
+    post, rejections = app.client._nodes._post, []
+
+    async def overloaded(route, method, *others):
+        if method.endswith("CreateStream") and rejections:
+            raise LimitError("overloaded", {"limit": {"name": "overload_delay_ms"}, "retryAfterMs": rejections.pop()})
+        return await post(route, method, *others)
+
+    monkeypatch.setattr(app.client._nodes, "_post", overloaded)
+    rejections.append(1)
+    # This page doesn't ask again, so the backend waits.
+    answer_id = await app.ask("a wait", leaves=True)
+    await app.until_written(answer_id)
+    rejections.append(7)
+    message = {"role": "user", "parts": [{"type": "text", "text": "b"}]}
+    response = await app.call(message=message, chatIntent={"seen": answer_id, "retries": True})
+    assert (response.status_code, response.json()["retryAfterMs"], len(app.prompts)) == (503, 7, 1)
+    assert [info.close_reason async for info in app.client.list(f"{app.prefix}answers/")] == [None]
+    await app.call(stopAnswer=answer_id)
 
 
 async def test_equal_requests_call_the_model_once_and_a_stale_one_changes_nothing(app):

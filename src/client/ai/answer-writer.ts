@@ -8,7 +8,7 @@ import { toCloseReason } from "../../wire/close-reason.ts";
 import type { AppendResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { joinable } from "../append/joined-appends.ts";
 import { keepAlive, keepAliveAfterMs } from "../append/keep-alive.ts";
-import { usesTicks } from "../append/ticks.ts";
+import { ticks, usesTicks } from "../append/ticks.ts";
 import { createWithinQuota, defaultIdleTtlMs, defaultWriterTimeoutMs } from "../common/adapters.ts";
 import { text } from "../common/codec.ts";
 import { isDeletion, toRequestError } from "../common/errors.ts";
@@ -104,7 +104,10 @@ export class AnswerWriter {
     };
     /** Other chunks than tokens come in bursts, and the last burst ends with the close. */
     let burst: Promise<void> | undefined;
-    const endBurst = () => {
+    let tokens = 0;
+    const gather = async ({ type }: UIMessageChunk) => {
+      // The last tokens wait for their tick like those before them, so the close shares a request with other answers.
+      await Promise.all([nextTask(), joins && type === "text-end" && tokens > 1 && ticks.next(joiner)]);
       burst = undefined;
     };
     const pacing = joins ? { contextValues: joinable() } : { batchIntervalMs };
@@ -134,7 +137,8 @@ export class AnswerWriter {
     const joiner = new TokenJoiner((chunk) => write(chunk).catch(fail));
     try {
       for await (const chunk of withMessageId(chunksUntil(ended, await answer(model.signal)), options)) {
-        if (deltaOf(chunk) === undefined) burst ??= nextTask().then(endBurst);
+        if (deltaOf(chunk) === undefined) burst ??= gather(chunk);
+        else tokens++;
         await (joins ? joiner.add(chunk) : write(chunk).catch(fail));
         if (chunk.type === "error") fail(new ChatError("failed", { message: chunk.errorText }));
         if (chunk.type === "abort") fail(new ChatError("failed", { message: "The model was aborted" }));

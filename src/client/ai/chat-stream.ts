@@ -2,6 +2,7 @@
  * A chat's records in a stream.
  * @module
  */
+import type { ContextValues } from "@connectrpc/connect";
 import { unknownStreamId } from "../../model/stamp.ts";
 import { appendBatch } from "../append/append.ts";
 import { payloadOf } from "../append/new-record.ts";
@@ -19,7 +20,13 @@ import { type ChatRecord, type ChatRecords, offsetAfter } from "./chat-log.ts";
 /** An append to this id creates the stream. If it exists, the transport sends the append again with its id. */
 const noStream = BigInt(unknownStreamId);
 
-export function recordsInStream(tailrace: PageClient, name: string, idleTtlMs: number = defaultIdleTtlMs): ChatRecords {
+/** @param contextOf Returns the context for an append to an existing stream. */
+export function recordsInStream(
+  tailrace: PageClient,
+  name: string,
+  idleTtlMs: number = defaultIdleTtlMs,
+  contextOf?: () => ContextValues | undefined,
+): ChatRecords {
   const open = () =>
     tailrace.stream(name, { codec: text, contentType: "application/json", idleTtlMs, writerTimeoutMs: 0 });
 
@@ -67,7 +74,8 @@ export function recordsInStream(tailrace: PageClient, name: string, idleTtlMs: n
     const producer = takeProducer(name, undefined);
     const { signal, stop } = closed.listen();
     const request = { stream: name, payload, producer, streamId, expectedOffset, signal, triesMax: patientTriesMax };
-    const sending = appendBatch(client, streamId ? request : { ...request, settings, overloadMaxMs: lastTryMs });
+    const more = streamId ? { contextValues: contextOf?.() } : { settings, overloadMaxMs: lastTryMs };
+    const sending = appendBatch(client, { ...request, ...more });
     const response = await appending.add(sending.finally(stop));
     releaseProducer(name, producer);
     return expectedOffset + historyOf(response.streamId, response.digest);

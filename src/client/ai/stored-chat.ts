@@ -7,10 +7,13 @@
  * @module
  */
 
+import type { ContextValues } from "@connectrpc/connect";
 import { RecentValues } from "../../base/recent-values.ts";
 import type { GivenCloseReason } from "../../model/close-reason.ts";
 import { streamNameMaxBytes } from "../../model/stream-name.ts";
 import { fromCloseReason } from "../../wire/close-reason.ts";
+import { joinable } from "../append/joined-appends.ts";
+import { ticks } from "../append/ticks.ts";
 import { defaultIdleTtlMs } from "../common/adapters.ts";
 import { text } from "../common/codec.ts";
 import { isDeletion, RequestError, toRequestError } from "../common/errors.ts";
@@ -61,6 +64,8 @@ const liveTtlMaxMs = 10 * 60_000;
 const wakeMaxMs = 2_000;
 /** An old chat has a stream for each answer. Later requests delete the rest. */
 const leftoversMax = 20;
+/** With shorter ticks, an entry would seldom find another append to share a request with. */
+const joinedTickMinMs = 20;
 
 /** With these, a request reads only the new records, and concurrent requests share a chat's photos. */
 const cachedMaxBytes = 16 << 20;
@@ -105,7 +110,7 @@ export class StoredChat {
     this.onError = options.onError ?? console.error;
     this.records = store
       ? recordsInStore(store, { owner: prefix, id: chatId })
-      : recordsInStream(tailrace, chatName(options), idleTtlMs);
+      : recordsInStream(tailrace, chatName(options), idleTtlMs, joinableUnderLoad);
     this.#key = `${chatName(options)}${store ? " in the store" : ""}`;
   }
 
@@ -336,6 +341,10 @@ export class StoredChat {
     }
     return true;
   }
+}
+
+function joinableUnderLoad(): ContextValues | undefined {
+  return ticks.lengthMs >= joinedTickMinMs ? joinable() : undefined;
 }
 
 function unread(): KnownLog {

@@ -520,6 +520,14 @@ async function creatorsOf(cluster: FakeCluster, { services }: ReturnType<typeof 
   return [...new Set(cluster.taken().map(([node]) => node))].sort().join("");
 }
 
+test("a client that lists the nodes spreads new streams once it has created many", async () => {
+  const cluster = new FakeCluster();
+  const { tailrace } = await clientOf(cluster);
+  for (let round = 0; round < 3; round++) assert.equal(await creatorsOf(cluster, tailrace), "b");
+  await until(async () => (await creatorsOf(cluster, tailrace)) === "abc");
+  await tailrace.close();
+});
+
 test("a client that lists the nodes spreads new streams once it writes much", async () => {
   const cluster = new FakeCluster();
   const { tailrace } = await clientOf(cluster);

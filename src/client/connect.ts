@@ -4,7 +4,9 @@
  */
 import { fromPosition } from "../wire/position.ts";
 import { fenceStream } from "./append/append.ts";
+import { joinedKeepAlives } from "./append/joined-keep-alives.ts";
 import { bytesOf } from "./append/new-record.ts";
+import type { StreamWriter, WriteOptions } from "./append/writer.ts";
 import { checkWhole } from "./common/arguments.ts";
 import { bytes, type Codec } from "./common/codec.ts";
 import { checkOpen } from "./common/errors.ts";
@@ -113,6 +115,10 @@ export class Stream<In, Out = In> extends PageStream<In, Out> {
   constructor(context: StreamContext<In, Out>, contextFor: ContextFor<In, Out>, streamId?: bigint) {
     super(context, streamId);
     this.#contextFor = contextFor;
+  }
+
+  override writable(options: WriteOptions = {}): StreamWriter<In> {
+    return super.writable({ ...options, keepAliveContext: joinedKeepAlives() });
   }
 
   /**

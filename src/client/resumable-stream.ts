@@ -8,15 +8,18 @@
 import { encodeName } from "../model/name-segment.ts";
 import { streamNameMaxBytes } from "../model/stream-name.ts";
 import { joinable } from "./append/joined-appends.ts";
+import { joinedKeepAlives } from "./append/joined-keep-alives.ts";
 import { ticks, usesTicks } from "./append/ticks.ts";
 import type { WriteOptions } from "./append/writer.ts";
 import { createWithinQuota, defaultIdleTtlMs, defaultWriterTimeoutMs, hashOf, readableOf } from "./common/adapters.ts";
 import { json } from "./common/codec.ts";
 import { isDeletion, toRequestError } from "./common/errors.ts";
+import { isWorkerd } from "./common/sharing.ts";
 import type { CloseReason } from "./index.ts";
 import { PageClient } from "./page-client.ts";
+import { pooledTails } from "./read/pooled-tails.ts";
 import { type ReadPart, readParts } from "./read/reader.ts";
-import { startOf } from "./read/stream-read.ts";
+import { readRecords, startOf } from "./read/stream-read.ts";
 import { PageStream } from "./stream.ts";
 
 export interface CreateResumableStreamContextOptions {
@@ -77,7 +80,8 @@ export function createResumableStreamContext(options: CreateResumableStreamConte
     await createWithinQuota(stream, idleTtlMs);
     const streamId = await claim(stream);
     if (streamId === undefined) return (await resumeExistingStream(id, skipCharacters)) ?? null;
-    const writable = stream.writable(usesTicks(options) ? atTicks() : { batchIntervalMs: options.batchIntervalMs });
+    const batching = usesTicks(options) ? atTicks() : { batchIntervalMs: options.batchIntervalMs };
+    const writable = stream.writable({ ...batching, keepAliveContext: joinedKeepAlives() });
     try {
       const writing = makeStream()
         .pipeThrough(splitter())
@@ -171,6 +175,9 @@ function reportFailure(error: unknown): void {
 }
 
 function read(stream: PageStream<string>, streamId: bigint, skipCharacters?: number): Chunks {
+  const context = PageStream.contextOf(stream);
+  // The requests of a Worker can't share a call.
+  const tails = context.tails ?? (isWorkerd ? undefined : pooledTails(context.client, context.tokens));
   return readableOf(async function* (signal) {
     let toSkip = skipCharacters || 0;
     const end: { reason?: CloseReason } = {};
@@ -179,7 +186,10 @@ function read(stream: PageStream<string>, streamId: bigint, skipCharacters?: num
     };
     // A caller that encodes each chunk by itself would corrupt a split surrogate pair.
     let half = "";
-    for await (const { value } of stream.read({ streamId, from: 0, follow: true, onClose, signal })) {
+    for await (const { value } of readRecords(
+      { ...context, tails },
+      { streamId, from: 0, follow: true, onClose, signal },
+    )) {
       const text = half + value.slice(Math.max(0, toSkip));
       toSkip -= value.length;
       half = /[\ud800-\udbff]/.test(text.slice(-1)) ? text.slice(-1) : "";

@@ -34,7 +34,7 @@ export type UnknownNames = "ignore" | "reject";
 
 /** Methods that only read accept unknown names, so that newer clients can read from older nodes. */
 export function unknownNamesOf({ idempotency, methodKind, name }: DescMethod): UnknownNames {
-  const isWatch = methodKind === "server_streaming" && name !== "AppendMany";
+  const isWatch = methodKind === "server_streaming" && !name.endsWith("Many");
   const isRead = idempotency === MethodOptions_IdempotencyLevel.NO_SIDE_EFFECTS || isWatch;
   return isRead ? "ignore" : "reject";
 }

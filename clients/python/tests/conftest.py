@@ -83,6 +83,7 @@ class Proxy:
         self.methods = []
         self.loses_every = 0
         self.losses = 0
+        self.renames = {}
         self._holds = None
         self._held = []
 
@@ -119,6 +120,8 @@ class Proxy:
         async def forward():
             nonlocal loses
             while (data := await reader.read(1 << 16)) and not await self._is_held(data, reader):
+                for old, new in self.renames.items():
+                    data = data.replace(old, new)
                 for method in re.findall(rb"POST /tailrace\S+/(\w+)", data):
                     self.methods.append(method.decode())
                     appends = sum(one.startswith("Append") for one in self.methods)

@@ -87,6 +87,41 @@ async def test_a_stop_cancels_the_block(stream, pause_s):
     assert sys.version_info < (3, 11) or asyncio.current_task().cancelling() == 0
 
 
+async def test_400_quiet_writers_hold_few_calls_and_a_stop_cancels_one(client, stream):
+    writers, opening, done = [], asyncio.Semaphore(8), asyncio.Event()
+
+    async def write(n):
+        await opening.acquire()
+        async with client.stream(f"{stream.name}/{n}").writer(timeout=60) as writer:
+            opening.release()
+            writers.append(writer)
+            await done.wait()
+        return writer.close_reason
+
+    tasks = [asyncio.create_task(write(n)) for n in range(400)]
+    keep_alives = client._appends.keep_alives
+    await until(lambda: len(writers) == keep_alives._count == 400 and len(client._nodes._connections._exchanges) <= 9)
+    await client.stream(f"{stream.name}/7").close("stopped")
+    assert await tasks[7] == "stopped"
+    done.set()
+    assert (await asyncio.gather(*tasks)).count("done") == 399
+
+
+@pytest.mark.parametrize("is_missing", [False, True], ids=["joined", "older node"])
+async def test_quiet_writers_outlast_their_timeout(proxy, stream, is_missing):
+    proxy.renames = {b"/KeepAliveMany ": b"/KeepAliveNone "} if is_missing else {}
+
+    async def write(n):
+        async with proxy.client.stream(f"{stream.name}/{n}").writer(timeout=3) as writer:
+            # Each wait takes a third of the timeout.
+            await until(lambda: proxy.methods.count("KeepAlive" if is_missing else "KeepAliveMany") > rounds)
+        return writer.close_reason
+
+    rounds = 4 * (6 if is_missing else 1)
+    assert await asyncio.gather(*map(write, range(6))) == ["done"] * 6
+    assert ("KeepAliveNone" in proxy.methods) == is_missing
+
+
 async def test_a_stop_before_the_start_cancels_the_block_and_another_close_raises(client, stream):
     await stream.create(writer_timeout=15)
     await stream.close("stopped")

@@ -7,7 +7,8 @@ import type { UIMessageChunk } from "ai";
 import { toCloseReason } from "../../wire/close-reason.ts";
 import type { AppendResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { joinable } from "../append/joined-appends.ts";
-import { keepAlive, keepAliveAfterMs } from "../append/keep-alive.ts";
+import { joinedKeepAlives } from "../append/joined-keep-alives.ts";
+import { keepAlive } from "../append/keep-alive.ts";
 import { ticks, usesTicks } from "../append/ticks.ts";
 import { createWithinQuota, defaultIdleTtlMs, defaultWriterTimeoutMs } from "../common/adapters.ts";
 import { text } from "../common/codec.ts";
@@ -39,6 +40,8 @@ interface WriteOptions {
 
 /** An aborted model has this long to end its stream, which runs its `onFinish`. Then the stream is canceled. */
 const abortGraceMs = 1_000;
+/** A turn that is stored within this part of the writer timeout needs no keep-alive. */
+const unkeptPerTimeout = 1 / 10;
 /** Expiry has a tolerance of 10%, and must not delete an abandoned answer before its chat. */
 const lifetimeFactor = 1.2;
 /** A larger answer is read back for its move, so that it isn't held while the model runs. */
@@ -83,7 +86,8 @@ export class AnswerWriter {
     this.isCreated = true;
     const { signal } = this.#waiting;
     const kept = { name: this.#stream.name, settings: undefined, fence: undefined, mayCreate: false };
-    void pause(keepAliveAfterMs, signal).then(() => keepAlive(tailrace.services, kept, signal));
+    const { writerTimeoutMs = defaultWriterTimeoutMs } = this.#options;
+    void pause(writerTimeoutMs * unkeptPerTimeout, signal).then(() => keepAlive(tailrace.services, kept, signal));
   }
 
   release(): void {
@@ -111,7 +115,12 @@ export class AnswerWriter {
       burst = undefined;
     };
     const pacing = joins ? { contextValues: joinable() } : { batchIntervalMs };
-    const writable = this.#stream.writable({ ...pacing, pace: () => burst, onClosed });
+    const writable = this.#stream.writable({
+      ...pacing,
+      pace: () => burst,
+      onClosed,
+      keepAliveContext: joinedKeepAlives(),
+    });
     const writer = writable.getWriter();
     const failed = new AbortController();
     const fail = (error: unknown) => failed.abort(error);

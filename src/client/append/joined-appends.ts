@@ -26,8 +26,8 @@ const requestMaxBytes = 48 << 10;
 const overdueMs = 6_000;
 /** The first result gets longer by the time of an upload at 32 kbit/s. */
 const slowBytesPerMs = 4;
-/** An older node lacks the RPC, and a proxy may not forward it. For this long, their appends travel one by one. */
-const separateMs = 10_000;
+/** An older node lacks the RPC, and a proxy may not forward it. For this long, their requests travel one by one. */
+export const separateMs = 10_000;
 
 interface Waiting {
   readonly call: RoutedCall;
@@ -68,7 +68,8 @@ function join(call: RoutedCall): Promise<AppendResponse | undefined> {
     const appends: Waiting[] = [];
     request = { appends, bytes: 0 };
     open.set(token, request);
-    setTimeout(() => {
+    // A timer would add a millisecond to each token's delay.
+    (globalThis.setImmediate ?? setTimeout)(() => {
       open.delete(token);
       void send(destination, call, appends);
     });
@@ -138,7 +139,7 @@ function fail({ call, resolve, reject }: Waiting, error: ConnectError): void {
   else reject(error);
 }
 
-export function errorOf({ code, message, detail }: AppendResult): ConnectError {
+export function errorOf({ code, message, detail }: Pick<AppendResult, "code" | "message" | "detail">): ConnectError {
   const error = new ConnectError(message, code);
   error.details.push({ type: ErrorDetailSchema.typeName, value: detail });
   return error;

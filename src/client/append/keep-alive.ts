@@ -2,6 +2,7 @@
  * Tells the cluster that a stream's writer is alive, and learns when the stream ends.
  * @module
  */
+import type { CallOptions, ContextValues } from "@connectrpc/connect";
 import type { TailraceClient } from "../common/client.ts";
 import { isDeletion, type RequestError, toRequestError } from "../common/errors.ts";
 import { backoffMs, pause, responseMaxMs, whenAdmitted } from "../common/retry.ts";
@@ -20,10 +21,18 @@ export interface KeptStream {
   timeoutMs?: number;
   /** Whether the writer must learn of the stream's end at once. */
   isWatched?: boolean;
+  /** When the latest append was acknowledged, by `performance.now()`. An append is a sign of life too. */
+  storedAtMs?: number;
+  /** When the append in flight was sent. Its rejection would report the stream's end. */
+  sentAtMs?: number | undefined;
+  /** Passed to the transport with each keep-alive. */
+  readonly contextValues?: ContextValues | undefined;
 }
 
-/** A writer that ends within this time needs no keep-alive. */
-export const keepAliveAfterMs = 250;
+/** A writer that appends or ends within this time needs no keep-alive. It still learns of a stop within 250 ms. */
+export const keepAliveAfterMs = 150;
+/** An append that takes longer than this part of the timeout may not be reaching the leader. */
+const sendingPerTimeout = 1 / 10;
 /** An open call keeps a finished process alive, so it is short. In Cloudflare Workers, calls are scarce. */
 const intervalMaxMs = isWorkerd ? 15_000 : 5_000;
 const callsPerTimeout = isWorkerd ? 2 : 3;
@@ -45,16 +54,26 @@ export async function keepAlive(
   kept: KeptStream,
   signal: AbortSignal,
 ): Promise<RequestError | undefined> {
-  const { name, settings, fence = new Uint8Array(0) } = kept;
+  const { name, settings, contextValues, fence = new Uint8Array(0) } = kept;
   for (let intervalMs = 0, failedTries = 0; !signal.aborted; ) {
     let pauseMs = gapMs;
     const hasTimeout = kept.timeoutMs ?? settings?.writerTimeoutS;
+    const quietMs = (!kept.isWatched && intervalMs) || keepAliveAfterMs;
+    const busyMs = Math.min(dueMs(kept, quietMs) - performance.now(), quietMs);
+    if (busyMs > 0) {
+      await pause(Math.ceil(busyMs), signal, true);
+      continue;
+    }
     try {
       const waitMs = kept.isWatched && !failedTries ? intervalMs : 0;
       const request = { name, streamId: kept.streamId, waitMs, fence, allowMissing: true };
       const lateMs = Math.max(Math.ceil(intervalMs * latePerInterval) || firstLateMs, lateMinMs);
       const timeoutMs = waitMs + (hasTimeout ? Math.min(lateMs * (failedTries + 1), 3 * firstLateMs) : responseMaxMs);
-      const { streamId, writerTimeoutS } = await streams.keepAlive(request, { signal, timeoutMs });
+      const { streamId, writerTimeoutS } = await streams.keepAlive(request, {
+        signal,
+        timeoutMs,
+        contextValues,
+      } as CallOptions);
       const timeoutS = streamId ? writerTimeoutS : Number(settings?.writerTimeoutS ?? writerTimeoutS);
       if (!streamId && timeoutS && kept.mayCreate) {
         // The first append reports why the stream can't be created.
@@ -83,4 +102,13 @@ export async function keepAlive(
     await pause(pauseMs, signal, true);
   }
   return undefined;
+}
+
+/** Until this time, the writer's appends do the job of a keep-alive. */
+function dueMs(
+  { storedAtMs = -Infinity, sentAtMs = -Infinity, timeoutMs, settings }: KeptStream,
+  quietMs: number,
+): number {
+  const sendingMs = (timeoutMs ?? Number(settings?.writerTimeoutS ?? 0) * 1000) * sendingPerTimeout;
+  return Math.max(storedAtMs + quietMs, sentAtMs + Math.max(sendingMs, keepAliveAfterMs));
 }

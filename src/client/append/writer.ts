@@ -14,6 +14,7 @@ import {
   checkOpen,
   inContext,
   isAboutRecords,
+  isDeletion,
   isForgotten,
   RequestError,
   toRequestError,
@@ -41,6 +42,8 @@ export interface WriteOptions extends RecordFields, Fenced {
   readonly contextValues?: ContextValues | undefined;
   /** Called with the response to the close. Its reason is that of an earlier close, if there was one. @internal */
   readonly onClosed?: ((response: AppendResponse) => void) | undefined;
+  /** Passed to the transport with each keep-alive. @internal */
+  readonly keepAliveContext?: ContextValues | undefined;
   /** Awaited before a batch, unless the writer is full or ends. @internal */
   readonly pace?: (() => Promise<void> | undefined) | undefined;
 }
@@ -84,6 +87,7 @@ export function createWriter<In>(context: WriterContext<In>, options: WriteOptio
     fence,
     streamId: context.streamId,
     mayCreate: !options.expectedOffset,
+    contextValues: options.keepAliveContext,
   };
   let { expectedOffset } = options;
   const producer = takeProducer(stream, undefined);
@@ -133,7 +137,9 @@ export function createWriter<In>(context: WriterContext<In>, options: WriteOptio
   /** Tells the readers at once what they would otherwise learn from the timeout. */
   const giveUp = async (reason: unknown) => {
     // After a conflict, the stream belongs to another writer.
-    const mayClose = !hasEnded && !options.keepOpen && !(reason instanceof RequestError && reason.conflict);
+    const isOver =
+      reason instanceof RequestError && (reason.conflict || reason.reason === "STREAM_CLOSED" || isDeletion(reason));
+    const mayClose = !hasEnded && !options.keepOpen && !isOver;
     end();
     ended.abort(reason);
     if (!mayClose) return;
@@ -168,6 +174,7 @@ export function createWriter<In>(context: WriterContext<In>, options: WriteOptio
     const request = { stream, payload, producer, close, settings, streamId, expectedOffset, triesMax: patientTriesMax };
     const contextValues = stored > 0 ? options.contextValues : undefined;
     const { signal, stop } = closed.listen();
+    kept.sentAtMs = performance.now();
     try {
       const response = await appendBatch(client, { ...request, fence, signal, contextValues }).finally(stop);
       ({ streamId } = response);
@@ -182,6 +189,8 @@ export function createWriter<In>(context: WriterContext<In>, options: WriteOptio
       batchMaxRecords = batch.length >> 1;
       return;
     }
+    kept.sentAtMs = undefined;
+    kept.storedAtMs = performance.now();
     context.onStored(streamId);
     // The stream may have been missing until now.
     if (!kept.streamId) void keep();

@@ -80,7 +80,7 @@ export interface ReadContext<Out> {
   readonly codec: Codec<never, Out>;
   readonly tokens: Tokens | undefined;
   /** Defined in pages. */
-  readonly tails: SharedTails | undefined;
+  readonly tails: Pick<SharedTails, "tail"> | undefined;
   /** Cursors with uncommitted progress. Closing the client commits that progress. */
   readonly committing: PendingWork;
   /** Aborts when the client is closed. */

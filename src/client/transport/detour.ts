@@ -14,6 +14,7 @@ export interface RoutedCall {
   readonly context: ContextValues | undefined;
   readonly input: object;
   readonly signal: AbortSignal | undefined;
+  readonly timeoutMs: number | undefined;
 }
 
 /** @param finish Takes the response's message, or undefined to send the call as usual. */
@@ -28,10 +29,10 @@ export function withDetours(node: Transport, tokenOf: (context?: ContextValues) 
   return {
     stream: (...call) => node.stream(...call),
     unary(...call) {
-      const [method, signal, , , input, context] = call;
+      const [method, signal, timeoutMs, , input, context] = call;
       const detour = context?.get(detourKey);
       if (detour === undefined) return node.unary(...call);
-      return detour({ node, token: tokenOf(context), context, input, signal }, async (message) => {
+      return detour({ node, token: tokenOf(context), context, input, signal, timeoutMs }, async (message) => {
         if (!isMessage(message, method.output)) return node.unary(...call);
         const none = new Headers();
         return { stream: false, service: method.parent, method, header: none, trailer: none, message };

@@ -89,7 +89,7 @@ export function createFetchTransport({ baseUrl, tokens, post = postByFetch }: Fe
     wait?.sent("length" in body ? body.length : 0, isSuspect(base));
     signal.addEventListener("abort", () => {
       // A keep-alive has no time to wait for a `SilenceError`.
-      const isLate = url.endsWith("KeepAlive") && signal.reason?.name === "TimeoutError";
+      const isLate = url.includes("/KeepAlive") && signal.reason?.name === "TimeoutError";
       if (isLate || signal.reason instanceof SilenceError) noteConnection(base, false);
     });
     const response = await open(call, post, token);

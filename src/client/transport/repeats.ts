@@ -48,6 +48,8 @@ export const repeats: Readonly<Record<string, readonly [Way, ...Guard[]]>> = {
   CloseStream: [move, "streamId"],
   // Like a read, it stores nothing, and counts as a use of the stream.
   KeepAlive: [move],
+  // Its keep-alives are sent again one by one, and may then be joined anew.
+  KeepAliveMany: [once],
   ResumeRetention: [once],
   SetDefaults: [once],
   ListDefaults: [race],

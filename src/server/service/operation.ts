@@ -135,11 +135,18 @@ type ResponseOf<M extends Method> = M["methodKind"] extends "unary"
   ? MessageShape<M["output"]>
   : AsyncIterable<MessageShape<M["output"]>>;
 
+/** The input of an operation whose request consists of other requests. Each function begins one. */
+export type Parts = readonly (() => void)[];
+
+/** An RPC whose name ends in `Many` takes parts, and the front sends their results. */
+type InputOf<S extends GenServiceMethods, K extends keyof S> = K extends `${string}Many` ? Parts : RequestOf<S[K]>;
+type OutputOf<S extends GenServiceMethods, K extends keyof S> = K extends `${string}Many` ? unknown : ResponseOf<S[K]>;
+
 /** The operations of a service. Each of its RPCs must have a row, or the table doesn't compile. */
 export function operationsOf<S extends GenServiceMethods>(
   service: GenService<S>,
-  rows: NoInfer<{ readonly [K in keyof S]: Definition<RequestOf<S[K]>, ResponseOf<S[K]>> }>,
-): { readonly [K in keyof S]: RpcOperation<RequestOf<S[K]>, ResponseOf<S[K]>> } {
+  rows: NoInfer<{ readonly [K in keyof S]: Definition<InputOf<S, K>, OutputOf<S, K>> }>,
+): { readonly [K in keyof S]: RpcOperation<InputOf<S, K>, OutputOf<S, K>> } {
   const definitions = rows as unknown as Readonly<Record<string, Definition<never, unknown>>>;
   const entries = service.methods.map((method) => {
     return [method.localName, operation(method, present(definitions[method.localName], "each RPC has a row"))];

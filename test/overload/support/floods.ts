@@ -157,6 +157,9 @@ export const floods: Readonly<Record<string, Flood>> = {
   "keep-alives": each(["KeepAlive"], 900, (loop) => [
     unary("StreamService/KeepAlive", { name: listed(loop), waitMs: 1 }),
   ]),
+  "joined keep-alives": same(["KeepAliveMany"], 30, () => [
+    streaming("StreamService/KeepAliveMany", [{ keepAlives: times(500, (at) => ({ name: listed(at), waitMs: 1 })) }]),
+  ]),
   "access tokens": same(["CreateToken", "ListTokens", "RevokeToken", "GetCaller"], 300, () => [
     {
       ...unary("AccessService/CreateToken", { allow: ["view"], streams: times(20, listed) }),

@@ -87,7 +87,8 @@ export const pageOperations: ReadonlyMap<string, ClusterOperation | "everybody">
 /** The smallest request that names `stream` where the RPC expects it. */
 export function requestOn(rpc: string, stream: string): JsonObject {
   const requirement = rpcRequirements.get(rpc);
-  if (requirement?.of === "parts") return { appends: [{ stream }] };
+  if (requirement?.of === "parts")
+    return rpc.endsWith("/AppendMany") ? { appends: [{ stream }] } : { keepAlives: [{ name: stream }] };
   if (requirement?.of !== "request") return {};
   const names = requirement.field.split(".");
   let message = allRpcs.get(rpc)?.input;

@@ -21,6 +21,7 @@ import { OpenCalls } from "../../../src/server/service/auth/open-calls.ts";
 import { Permissions } from "../../../src/server/service/auth/permissions.ts";
 import { ErrorDetailSchema } from "../../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { AppendManyResponseSchema } from "../../../src/wire/gen/tailrace/v1/log_pb.ts";
+import { KeepAliveManyResponseSchema } from "../../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { type CertificateFiles, TestAuthority } from "../../support/certificates.ts";
 import { openFolder } from "../../support/data-folder.ts";
 import { Http2Session } from "../../support/http2-session.ts";
@@ -175,7 +176,7 @@ export class RpcCaller {
     }
   }
 
-  /** Yields all responses. @throws {ConnectError} Also for one of the appends of an AppendMany. */
+  /** Yields all responses. @throws {ConnectError} Also for a part of an AppendMany or a KeepAliveMany. */
   async *answers(
     method: DescMethod,
     requests: Iterable<JsonObject> | AsyncIterable<JsonObject>,
@@ -197,7 +198,9 @@ export class RpcCaller {
         const common = [abort.signal, timeoutMs, headers] as const;
         const { message } = await this.#transport.stream({ ...method, methodKind }, ...common, messages());
         for await (const answer of message) {
-          const failed = isMessage(answer, AppendManyResponseSchema) && answer.results.find(({ code }) => code !== 0);
+          const hasParts =
+            isMessage(answer, AppendManyResponseSchema) || isMessage(answer, KeepAliveManyResponseSchema);
+          const failed = hasParts && answer.results.find(({ code }) => code !== 0);
           if (failed) throw errorOf(failed);
           yield asObject(toJson(method.output, answer));
         }

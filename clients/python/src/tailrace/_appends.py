@@ -6,15 +6,12 @@ The writers of a process send at common ticks, in one AppendMany. Its cost then 
 import asyncio
 import base64
 import contextlib
-import json
 import os
 import time
 from collections.abc import Iterable, Iterator
 
-import httpx
-
-from ._connections import Post
 from ._errors import Json, StreamNotFoundError, TailraceError
+from ._keep_alives import KeepAlives
 from ._nodes import PATIENCE_S, Nodes
 from ._ticks import Ticks
 
@@ -32,6 +29,7 @@ class Appends:
         self._idle_producers: list[tuple[str, int]] = []
         self._last_ids: dict[str, str] = {}
         self.ticks = Ticks()
+        self.keep_alives = KeepAlives(nodes)
         self._open: list[_Waiting] | None = None
         self._open_bytes = 0
 
@@ -97,28 +95,14 @@ class Appends:
                     result.set_result(None)
 
     async def _post(self, appends: list[_Waiting]) -> None:
-        async def read(response: httpx.Response) -> None:
-            response.raise_for_status()
-            # Each message has a byte of flags and four bytes of length.
-            data = b""
-            async for chunk in response.aiter_bytes():
-                data += chunk
-                while len(data) >= (end := 5 + int.from_bytes(data[1:5], "big")):
-                    for one in json.loads(data[5:end]).get("results", ()):
-                        _, result = appends[one.get("append", 0)]
-                        if not result.done():
-                            result.set_result(one.get("appended"))
-                    data = data[end:]
+        def take(message: Json) -> None:
+            for one in message.get("results", ()):
+                _, result = appends[one.get("append", 0)]
+                if not result.done():
+                    result.set_result(one.get("appended"))
 
-        message = json.dumps({"appends": [request for request, _ in appends]}).encode()
-        content = b"\0" + len(message).to_bytes(4, "big") + message
-        headers = {**await self._nodes.headers(), "content-type": "application/connect+json"}
-        route = await self._nodes.routes.choose()
-        post = Post(route, "/tailrace.v1.LogService/AppendMany", content, headers, httpx.Timeout(PATIENCE_S), read=read)
-        try:
-            await self._nodes.send(post)
-        except httpx.RequestError:
-            self._nodes.routes.leave(route)
+        request = {"appends": [request for request, _ in appends]}
+        await self._nodes.stream("/tailrace.v1.LogService/AppendMany", request, take, PATIENCE_S)
 
 
 def bytes_of(value: str | bytes) -> bytes:

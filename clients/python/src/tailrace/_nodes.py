@@ -181,6 +181,29 @@ class Nodes:
         error.may_be_stored = fate == "FATE_UNKNOWN" or (fate is None and response.status_code >= 500)
         raise error
 
+    async def stream(self, path: str, request: Json, take: Callable[[Json], None], timeout_s: float) -> None:
+        """Makes one try of a server-streaming call. `take` also gets the last message, which has any error."""
+
+        async def read(response: httpx.Response) -> None:
+            response.raise_for_status()
+            # Each message has a byte of flags and four bytes of length.
+            data = b""
+            async for chunk in response.aiter_bytes():
+                data += chunk
+                while len(data) >= (end := 5 + int.from_bytes(data[1:5], "big")):
+                    take(json.loads(data[5:end]))
+                    data = data[end:]
+
+        message = json.dumps(request, separators=(",", ":")).encode()
+        content = b"\0" + len(message).to_bytes(4, "big") + message
+        headers = {**await self.headers(), "content-type": "application/connect+json"}
+        route = await self.routes.choose()
+        timeout = httpx.Timeout(timeout_s, connect=min(timeout_s, PATIENCE_S))
+        try:
+            await self.send(Post(route, path, content, headers, timeout, read=read))
+        except httpx.RequestError:
+            self.routes.leave(route)
+
     async def send(self, post: Post) -> httpx.Response:
         if self._is_closed:
             raise TailraceError("Cannot call the cluster: the client is closed. Create a new one")

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import inspect
+import math
 import sys
 import time
 from types import FrameType, TracebackType
@@ -22,12 +23,14 @@ from ._errors import (
     close_reason_field,
     close_reason_of,
 )
-from ._nodes import PATIENCE_S, Nodes
+from ._nodes import Nodes
 
 _BUFFER_MAX_BYTES = 256 << 10
 _BUFFER_MAX_RECORDS = 5_000
-_IDLE_S = 0.25
+_IDLE_S = 0.15
 """A busy writer needs no keep-alive: its appends are signs of life, and the next one learns of a stop."""
+_SENDING_PER_TIMEOUT = 1 / 10
+"""An append that takes longer than this part of the timeout may not be reaching the leader."""
 _KEEP_ALIVE_MAX_S = 5.0
 _FAILURE_WAIT_MAX_S = 5.0
 """How long an exception waits for the close. After that, the close continues in the background."""
@@ -46,6 +49,7 @@ class Writer:
         self._closing: CloseReason | None = None
         self._error: Exception | None = None
         self._acknowledged_at = time.monotonic()
+        self._sent_at = -math.inf
         self._sender: asyncio.Task[None] | None = None
         self._block: asyncio.Task[object] | None = None
         self._may_cancel = self._has_cancelled = False
@@ -107,6 +111,7 @@ class Writer:
         except StreamClosedError as error:
             return self._end(error)
         self._stream_id = stream_id
+        self._acknowledged_at = time.monotonic()
         self._sender = self._nodes.spawn(self._send(stream_id))
         keeper = self._nodes.spawn(self._keep_alive(stream_id, timeout_s))
         self._nodes.writers.add(self._end)
@@ -165,6 +170,7 @@ class Writer:
         request = target | {"records": records_of(values)} | ({"producer": dict(producer)} if values else {})
         if closing:
             request |= {"close": True, "closeReason": close_reason_field(closing)}
+        self._sent_at = time.monotonic()
         try:
             response = await self._appends.send_joined(request)
         except (InvalidRequestError, LimitError) as error:
@@ -174,7 +180,7 @@ class Writer:
             await self._send_batch(target, producer, values[: len(values) // 2], None)
             return await self._send_batch(target, producer, values[len(values) // 2 :], closing)
         producer["sequence"] += 1
-        self._acknowledged_at = time.monotonic()
+        self._acknowledged_at, self._sent_at = time.monotonic(), -math.inf
         if closing and close_reason_of(response) != closing:
             message = f'Cannot close stream "{self._name}": it is already closed as {close_reason_of(response)}'
             raise StreamClosedError(message, {"reason": "STREAM_CLOSED", "closeReason": response["closeReason"]})
@@ -183,16 +189,22 @@ class Writer:
     async def _keep_alive(self, stream_id: str, timeout_s: int) -> None:
         """A wait and a late response take half the timeout, which leaves time for another node."""
         wait_s = min(timeout_s / 3 or _KEEP_ALIVE_MAX_S, _KEEP_ALIVE_MAX_S)
-        request = {"name": self._name, "streamId": stream_id, "waitMs": round(wait_s * 1000)}
+        target, keep_alives = {"name": self._name, "streamId": stream_id}, self._appends.keep_alives
+        sending_s = max(timeout_s * _SENDING_PER_TIMEOUT, _IDLE_S)
         while not self._error and not self.close_reason:
-            await asyncio.sleep(_IDLE_S)
+            busy_s = max(self._acknowledged_at + _IDLE_S, self._sent_at + sending_s) - time.monotonic()
             try:
-                while time.monotonic() - self._acknowledged_at >= _IDLE_S and not self.close_reason:
-                    await self._nodes.call("StreamService/KeepAlive", request, patience_s=min(wait_s / 2, PATIENCE_S))
+                if busy_s > 0:
+                    await asyncio.sleep(min(busy_s, _IDLE_S))
+                elif not await keep_alives.wait(target, wait_s):
+                    if self._closing:
+                        await asyncio.sleep(_IDLE_S)
+                    await keep_alives.send(target, wait_s)
             except Exception as error:
                 # The sender may be closing the stream itself. A silent writer outlasts an outage.
                 if not self._closing and not isinstance(error, UnavailableError):
                     self._end(error)
+                await asyncio.sleep(_IDLE_S)
 
     def _end(self, error: Exception) -> None:
         if self._error:

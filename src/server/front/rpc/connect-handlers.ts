@@ -34,12 +34,13 @@ import type { AppendCommand } from "../../service/operations/requests.ts";
 import { appendCommand, jsonMaxRecords, readQuery, tailQuery } from "../../service/operations/requests.ts";
 import type { Encoding } from "../../service/operations/responses.ts";
 import { appendResponse } from "../../service/operations/responses.ts";
+import { streamService } from "../../service/operations/streams.ts";
 import { cacheControl } from "../caching.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import { encodeInTurns } from "../in-turns.ts";
 import { type CallHandler, callKey } from "./adapter.ts";
-import { serveAppends } from "./append-results.ts";
 import { decodeAppend } from "./hot-handlers.ts";
+import { serveAppends, serveKeepAlives } from "./part-results.ts";
 import { binaryReadResponse, jsonReadResponse, responseEncoder } from "./read-response.ts";
 import { actualRequest, RequestMessages } from "./request-messages.ts";
 import { tailSender } from "./tail-sender.ts";
@@ -130,7 +131,7 @@ function callOf(context: HandlerContext): HttpCall {
 }
 
 /**
- * Undefined for an operation that carries no records. Records in protobuf requests are stored as the client serialized
+ * Undefined for an operation that carries no records and no parts. Records in protobuf requests are stored as the client serialized
  * them. Records in JSON requests are converted to protobuf.
  */
 function recordConversion(api: FrontContext, operation: RpcOperation, encoding: Encoding): Conversion | undefined {
@@ -177,6 +178,8 @@ function recordConversion(api: FrontContext, operation: RpcOperation, encoding: 
           }
         },
       };
+    case streamService.keepAliveMany:
+      return { method, run: (request, call) => serveKeepAlives(api, request, call) };
     case logService.read:
       return { method, run: (request: ReadRequest, call, context) => readOnce(api, request, call, context, encoding) };
     case logService.tail:

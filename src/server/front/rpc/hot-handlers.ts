@@ -34,7 +34,7 @@ import type { TailFrame } from "../../service/operations/tail-frames.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import { writeChunks } from "../frame-writing.ts";
 import { decodeInTurns } from "../in-turns.ts";
-import { serveAppends } from "./append-results.ts";
+import { serveAppends } from "./part-results.ts";
 
 /** Serves a call on serialized messages. */
 export type HotHandler =

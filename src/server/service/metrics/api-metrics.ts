@@ -5,7 +5,7 @@ import type { AppendedRange } from "../../../wire/append-response.ts";
 import type { Call } from "../call/call.ts";
 
 /** Values of the label `protocol`. */
-/** A `part` is one of the appends in an AppendMany. */
+/** A `part` is one of the requests in an AppendMany or a KeepAliveMany. */
 export type Protocol = RpcProtocol | "rest" | "durable_streams" | "part";
 
 /** The port's open calls and connections, read at each scrape, and their limits. */
@@ -38,7 +38,7 @@ export class ApiMetrics {
   constructor(registry: Registry, open: OpenCounts) {
     const { counter, counters, gauge, histograms } = scrapedMetrics(registry);
     const callsHelp =
-      "Completed calls by RPC or route, protocol and Connect code. Each append of an AppendMany has the protocol part";
+      "Completed calls by RPC or route, protocol and Connect code. Each request within an AppendMany or KeepAliveMany has the protocol part";
     counters("tailrace_calls_total", callsHelp, ["rpc", "protocol", "code"], () =>
       [...this.#calls.values()].flat().map(({ labels, count }) => [labels, count]),
     );

@@ -6,6 +6,7 @@
 import { invalidField, limitExceeded } from "../../../model/errors.ts";
 import type { Call } from "../call/call.ts";
 import type { ApiContext } from "../context.ts";
+import type { Parts } from "../operation.ts";
 
 export const requestMaxAppends = 250;
 /** The value of `request_max_bytes`. It is low enough for a request to be divided in one step. */
@@ -13,17 +14,20 @@ export const appendManyMaxBytes = 128 << 10;
 /** Appends that begin in one turn share a journal frame. A user's turn must stay short all the same. */
 const appendsPerTurn = { user: 1, backend: 64 };
 
-/** @param parts Each begins one append. */
-export async function appendMany(_: ApiContext, parts: readonly (() => void)[], call: Call): Promise<void> {
+export async function appendMany(_: ApiContext, parts: Parts, call: Call): Promise<void> {
   if (parts.length === 0) throw invalidField("appends", "it is empty", "Send at least one append");
   if (parts.length > requestMaxAppends) {
     const limit = { name: "request_max_appends", value: requestMaxAppends };
     throw limitExceeded("Cannot append", limit, "Split the request into smaller ones");
   }
   call.fate = "unknown";
+  await beginParts(parts, call);
+}
+
+export async function beginParts(parts: Parts, call: Call): Promise<void> {
   for (const [index, begin] of parts.entries()) {
     if (index > 0 && index % appendsPerTurn[call.isUser ? "user" : "backend"] === 0) {
-      // After a failed wait, each remaining append fails in the same way, and reports that it has stored nothing.
+      // After a failed wait, each remaining part fails in the same way, and reports that it has stored nothing.
       await call.turn()?.catch(() => {});
     }
     begin();

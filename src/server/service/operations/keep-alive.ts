@@ -6,7 +6,7 @@
 import { create } from "@bufbuild/protobuf";
 import { sleepAtMost } from "../../../base/sleep.ts";
 import { Waker } from "../../../base/waker.ts";
-import { TailraceError } from "../../../model/errors.ts";
+import { invalidField, limitExceeded, TailraceError } from "../../../model/errors.ts";
 import { isSystemName } from "../../../model/stream-name.ts";
 import { withDefaults } from "../../../model/with-defaults.ts";
 import { checkNotDeleting, forwarded, type ServedStream } from "../../../routing/served-stream.ts";
@@ -21,11 +21,25 @@ import {
 import { fromPosition } from "../../../wire/position.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
+import type { Parts } from "../operation.ts";
 import { shownError } from "../shown-error.ts";
 import { withStream } from "../stream-by-name.ts";
+import { beginParts } from "./append-many.ts";
 import { waitUntil } from "./read.ts";
 import { requestedStreamId, waitMsOf } from "./requests.ts";
 import { streamStale } from "./staleness.ts";
+
+export const requestMaxKeepAlives = 500;
+
+/** Each keep-alive is a call of its own (`Pipeline.runPart`), so this operation reaches no data itself. */
+export async function keepAliveMany(_: ApiContext, parts: Parts, call: Call): Promise<void> {
+  if (parts.length === 0) throw invalidField("keep_alives", "it is empty", "Send at least one keep-alive");
+  if (parts.length > requestMaxKeepAlives) {
+    const limit = { name: "request_max_keep_alives", value: requestMaxKeepAlives };
+    throw limitExceeded("Cannot keep the streams alive", limit, "Split the request into smaller ones");
+  }
+  await beginParts(parts, call);
+}
 
 export async function keepAlive(api: ApiContext, request: KeepAliveRequest, call: Call): Promise<KeepAliveResponse> {
   const { name, allowMissing } = request;

@@ -59,7 +59,7 @@ import { operationsOf, type RestRoute } from "../operation.ts";
 import { withStream } from "../stream-by-name.ts";
 import { append } from "./append.ts";
 import { forkStream, withOrigin } from "./fork.ts";
-import { keepAlive } from "./keep-alive.ts";
+import { keepAlive, keepAliveMany } from "./keep-alive.ts";
 import { previewMaxBytes, requestedPreview } from "./previews.ts";
 import { getQuotaUsage, listQuotas, listQuotaUsage, setQuota } from "./quotas.ts";
 import { readLog } from "./read-log.ts";
@@ -287,6 +287,7 @@ export const streamService = operationsOf(StreamService, {
     },
     run: keepAlive,
   },
+  keepAliveMany: { needs: { of: "parts", operation: "contribute" }, run: keepAliveMany },
   // A default can make the streams of other callers expire.
   setDefaults: {
     needs: { of: "cluster", operation: "administer" },

@@ -92,6 +92,7 @@ export function userCases(scene: Scene, own: string): Case[] {
     ["RevokeToken", "view", { id: tokenId }, { changes: "tokens", hiddenAs: "invalid_argument" }],
 
     ["KeepAlive", "contribute", { name }, { shows: /streamId/ }],
+    ["KeepAliveMany", "contribute", { keepAlives: [{ name }] }, { shows: /streamId/ }],
     ["SetSnapshot", "configure", { name, offset: 2, value: btoa("state") }, { changes: "chat" }],
     ["GetSnapshot", "view", { name }, { shows: /state|c3RhdGU/ }],
     ["TrimStream", "delete", { name, logStart: 1 }, { changes: "chat" }],

@@ -9,7 +9,8 @@ import { connect, type Tailrace } from "../../src/client/index.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { variantsOf } from "../support/long.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
-import { fourthReleasedCommit, needsRelease, repository } from "../support/released.ts";
+import { fifthReleasedCommit, fourthReleasedCommit, needsRelease, repository } from "../support/released.ts";
+import { releasedProgram } from "../support/released-program.ts";
 import { needs } from "../support/skip.ts";
 import { aiSdks } from "../tools/downloads.ts";
 import {
@@ -29,6 +30,8 @@ const withRelease = { ...slow, ...needsRelease(fourthReleasedCommit) };
 const sources = ["client", "access", "wire", "model", "base"].map((part) => `src/${part}`);
 const data = temporaryFolder();
 const released = temporaryFolder();
+const olderData = temporaryFolder();
+const olderProgram = releasedProgram(fifthReleasedCommit);
 let node: NodeProcess;
 let tailrace: Tailrace;
 let old: Awaited<ReturnType<typeof clientIn>>;
@@ -169,3 +172,16 @@ for (const name of variantsOf(["pinned", "newest"] as const)) {
     assert.deepEqual([await partsOf(await transport.reconnectToStream({ chatId: "c" })), warn.mock.calls], [live, []]);
   });
 }
+
+test("a chat works on a released node, whose appends can't create a stream safely", {
+  ...slow,
+  ...needsRelease(fifthReleasedCommit),
+}, async (t) => {
+  const older = await startNode({ data: olderData, program: olderProgram });
+  t.after(() => older.end("SIGTERM"));
+  await using client = connect(older.url);
+  using app = chatApp(client);
+  const chat = await app.open({ isNew: true });
+  for (const text of ["one", "two"]) await chat.sendMessage({ text });
+  assert.deepEqual([await app.streams(), await app.stored(), app.errors], [["chats/c"], turns("one", "two"), []]);
+});

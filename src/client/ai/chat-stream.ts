@@ -54,7 +54,7 @@ export function recordsInStream(
         { create: (given) => PageStream.create(open(), given, undefined) },
         idleTtlMs,
       );
-      return await appendTo(streamId ?? noStream, 0, value);
+      return await appendTo(streamId ?? (await open().describe())?.streamId ?? noStream, 0, value);
     };
     return await appendTo(noStream, 0, value)
       .catch(createAndAppend)

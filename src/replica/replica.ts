@@ -258,6 +258,9 @@ export class Replica implements ReplicaMachine {
 
   /** Closes the stream's log, and resolves with its end offset. Nothing more can be appended, whichever node leads. */
   async end(): Promise<number> {
+    // rule only-closed-log-needs-no-end: a committed close rejects appends already, but an open stream needs the batch
+    const isFinal = this.isClosed && this.status.leadingTerm !== undefined;
+    if (isFinal) return this.commit.offset;
     try {
       await this.append({ kind: BatchKind.deleting, payload: new Uint8Array(0), recordCount: 0, freesSpace: true });
     } catch (error) {

@@ -131,6 +131,22 @@ test("a closed stream is deleted by one change of the catalogue, unless a recove
     assert.deepEqual(changes, [1, 2, 2]);
   }));
 
+test("the leader of a stream that is being deleted appends a batch only if the stream is open", async () => {
+  for (const isOpen of [true, false]) {
+    await Directed.run(1, async (cluster) => {
+      const { id, name, holder } = await cluster.streamElsewhere();
+      const stream = processOf(holder).streams.get(name);
+      const replica = stream.log.replica ?? assert.fail("the holder has a replica");
+      await stream.append(payloadOf("a"), isOpen ? {} : { close: "done" });
+      const { index } = replica.commit;
+      assert.deepEqual(
+        { end: await replica.end(), batches: replica.commit.index - index, accepts: await cluster.accepts(holder, id) },
+        { end: 2, batches: isOpen ? 1 : 0, accepts: false },
+      );
+    });
+  }
+});
+
 test("a node that restarts with an outdated catalogue doesn't create a deleted stream again", async () => {
   let outdated = 0;
   for (let seed = 1; outdated === 0 && seed <= 20; seed++) {

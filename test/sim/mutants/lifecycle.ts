@@ -69,6 +69,12 @@ export const lifecycle: Mutants = {
       fails: `${directed} > a closed stream is deleted by one change`,
     },
     {
+      broken: "a leader ends an open stream without a batch",
+      rule: "only-closed-log-needs-no-end",
+      instead: "const isFinal = this.status.leadingTerm !== undefined;",
+      fails: `${directed} > the leader of a stream that is being deleted`,
+    },
+    {
       broken: "a starting node creates the log of a stream that it has deleted",
       rule: "create-after-catch-up",
       instead: "",

@@ -6,6 +6,7 @@ import { Chat } from "@ai-sdk/react";
 import { isToolUIPart, jsonSchema, lastAssistantMessageIsCompleteWithToolCalls, type UIMessageChunk } from "ai";
 import { type ChatStore, deleteChat, moveChats, readChat, renameChat, shareChat } from "../../src/client/ai/index.ts";
 import { postgresStore } from "../../src/client/ai/postgres.ts";
+import { ticks } from "../../src/client/append/ticks.ts";
 import { connect, type Tailrace, text } from "../../src/client/index.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { isLong } from "../support/long.ts";
@@ -679,7 +680,9 @@ test("the parallel uploads of one user share a limit, which spares other users a
   assert.deepEqual(statuses, [200, 200, 200, 200]);
 });
 
-test("tokens are stored joined, unless batchIntervalMs is given", slow, async () => {
+test("tokens that wait for a tick are stored joined, unless batchIntervalMs is given", slow, async (t) => {
+  // Without load, a tick may come at once.
+  t.mock.method(ticks, "next", () => new Promise((resolve) => setTimeout(resolve)));
   const tokens = [..."abcdefgh"];
   for (const [batchIntervalMs, expected] of [
     [undefined, ["a", "bcdefgh"]],

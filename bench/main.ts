@@ -5,7 +5,7 @@
 import "../test/support/aws-environment.ts";
 import os from "node:os";
 import { parseArgs } from "node:util";
-import { fourthReleasedCommit } from "../test/support/released.ts";
+import { fifthReleasedCommit } from "../test/support/released.ts";
 import { benchArchive } from "./archive.ts";
 import { benchClient } from "./client.ts";
 import { benchCluster } from "./cluster.ts";
@@ -39,8 +39,8 @@ FOLDER, which is removed afterwards. --cluster and --peers are aliases for the p
   --servers standalone,three-nodes, and --data FOLDER, which keeps the filled data folders for later runs.
 - push accepts --seconds N, --loads requests,batches,latency,limited,delayed and --servers standalone,three-nodes.
 - secured accepts --loads decisions,tls,quota,listing,tokens, --users N and --tokens N.
-- chats accepts --servers checkout,python,released,redis, --nodes N,N, --loads N,N,most (chats at once), --seconds N,
-  --warm-up SECONDS, --idle N, --commit COMMIT and --install.
+- chats accepts --servers released,checkout,nats,python,redis, --nodes N,N, --loads N,N,most,overload,slow,slow-5000,
+  --seconds N, --warm-up SECONDS,SECONDS (0: the first minute), --idle N, --commit COMMIT and --install.
 - chat-faults accepts --loads freeze,cut, each with any of -http2, -six and -nginx appended.
 - stored-chats accepts --chats N.
 - fairness accepts --seconds N, --loads WORD,WORD and --servers guide,unlimited.
@@ -78,14 +78,14 @@ const securedOptions = {
   users: Math.ceil(positive("users", values.users)),
   tokens: Math.ceil(positive("tokens", values.tokens)),
 };
-const chatsOptions = () => ({
+const chatsOptions = <Named>(namedLoads: readonly Named[]) => ({
   ...lifecycleOptions,
-  commit: values.commit ?? fourthReleasedCommit,
+  commit: values.commit ?? fifthReleasedCommit,
   install: values.install,
-  warmUpS: values["warm-up"] === "0" ? 0 : positive("warm-up", values["warm-up"]),
+  warmUpsS: values["warm-up"].split(",").map((seconds) => (seconds === "0" ? 0 : positive("warm-up", seconds))),
   nodes: values.nodes.split(",").map((nodes) => positive("nodes", nodes)),
   json: values.json,
-  loads: loads?.map((load) => (load === "most" ? load : positive("loads", load))),
+  loads: loads?.map((load) => namedLoads.find((name) => name === load) ?? positive("loads", load)),
 });
 const soakOptions = {
   minutes: positive("minutes", values.minutes),
@@ -106,7 +106,13 @@ const parts = new Map<string, (folder: string) => Promise<void> | void>([
   ["push", (folder) => benchPush(folder, { seconds: lifecycleOptions.seconds, loads, servers: peersOptions.servers })],
   ["archive", (folder) => benchArchive(folder, { megabytes: Math.ceil(positive("megabytes", values.megabytes)) })],
   // The other benchmarks need neither the AI SDK nor PostgreSQL.
-  ["chats", async (folder) => (await import("./chats.ts")).benchChats(folder, chatsOptions())],
+  [
+    "chats",
+    async (folder) => {
+      const { benchChats, namedLoads } = await import("./chats.ts");
+      await benchChats(folder, chatsOptions(namedLoads));
+    },
+  ],
   [
     "stored-chats",
     async (folder) =>
@@ -173,8 +179,8 @@ function readArguments() {
         cycles: { type: "string" },
         streams: { type: "string" },
         idle: { type: "string" },
-        nodes: { type: "string", default: "1,3,6" },
-        "warm-up": { type: "string", default: "60" },
+        nodes: { type: "string", default: "3,6" },
+        "warm-up": { type: "string", default: "60,0" },
         data: { type: "string" },
         loads: { type: "string" },
         servers: { type: "string" },

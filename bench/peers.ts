@@ -49,7 +49,7 @@ interface Group {
 export const peerGroups: Readonly<Record<string, Group>> = {
   answers: { programs: { electric, ursula }, parts: [compareAnswers] },
   small: { programs: { etcd, redis, jetStream }, parts: [compareSmall] },
-  "three-nodes": { programs: { etcd }, parts: [compareThreeNodes] },
+  "three-nodes": { programs: { jetStream, etcd }, parts: [compareThreeNodes] },
   bulk: { programs: { redis, jetStream }, parts: [compareLarge, compareCommandLine] },
   web: { programs: { electric, ursula }, parts: [compareWeb] },
 };

@@ -19,6 +19,7 @@ serveParent(async () => `http://${hostname}:${port}/`);
 async function route(): Promise<(request: Request) => Promise<Response>> {
   const target = givenTarget();
   if (target.kind === "redis") return redisRoute(target.url);
+  if (target.kind === "nats") return await (await import("./nats.ts")).natsRoute(target.urls, model);
   const { connect, handleChat } = await clientIn(target.sources);
   const tailrace = connect(target.urls, { token: target.token });
   return (request) =>

@@ -10,6 +10,7 @@ import { downloads } from "../../test/tools/downloads.ts";
 /** How the backend and the pages reach the measured system. `sources` is the checkout whose client they use. */
 export type Target =
   | { readonly kind: "tailrace" | "python"; readonly sources: string; readonly urls: string[]; readonly token: string }
+  | { readonly kind: "nats"; readonly urls: string[] }
   | { readonly kind: "redis"; readonly url: string };
 
 export async function startChild(name: string, target: Target, env: Record<string, string> = {}) {

@@ -20,6 +20,11 @@ export interface PagesLoad {
 
 export type PagesResult = Awaited<ReturnType<typeof runPages>>;
 
+interface Chat {
+  readonly chatId: string;
+  readonly messages: UIMessage[];
+}
+
 const answerTokens = [300, 300, 300, 300, 900];
 const questionsPerChat = 3;
 /** The model ends all answers with the window. */
@@ -28,7 +33,7 @@ const lateMaxMs = 20_000;
 const retryMs = 1_000;
 
 const target = givenTarget();
-const library = target.kind !== "redis" ? { ...target, ...(await clientIn(target.sources)) } : undefined;
+if ("sources" in target) await clientIn(target.sources);
 serveParent(runPages);
 
 async function runPages({ api, pages, discovers, startMs, endMs }: PagesLoad) {
@@ -39,10 +44,10 @@ async function runPages({ api, pages, discovers, startMs, endMs }: PagesLoad) {
   const delaysMs: number[] = [];
   const firstTokensMs: number[] = [];
   const failures: Record<string, number> = {};
-  let arrived = 0;
+  let [arrived, begun, finished] = [0, 0, 0];
   const overdue = sleep(endMs + lateMaxMs - Date.now());
 
-  async function ask(transport: ChatTransport<UIMessage>, chat: ReturnType<typeof newChat>, tokens?: number) {
+  async function ask(transport: Awaited<ReturnType<typeof transportOf>>, chat: Chat, tokens?: number) {
     const askedAtMs = Date.now();
     chat.messages.push({ id: crypto.randomUUID(), role: "user", parts: [{ type: "text", text: "Why?" }] });
     const request = { trigger: "submit-message", messageId: undefined, abortSignal: undefined } as const;
@@ -57,6 +62,7 @@ async function runPages({ api, pages, discovers, startMs, endMs }: PagesLoad) {
       if (chunk.type === "finish") written = Object(chunk.messageMetadata).written;
       if (chunk.type !== "text-delta") continue;
       const nowMs = Date.now();
+      if (text === "") begun++;
       if (text === "" && isMeasured(askedAtMs)) firstTokensMs.push(nowMs - askedAtMs);
       text += chunk.delta;
       for (let at = 0; at < chunk.delta.length; at += tokenLength) {
@@ -66,16 +72,13 @@ async function runPages({ api, pages, discovers, startMs, endMs }: PagesLoad) {
       }
     }
     if (written !== text.length / tokenLength) throw new Error("The answer is not what the model wrote");
+    finished++;
     return chat.messages.push({ id, role: "assistant", parts: [{ type: "text", text }] });
   }
 
   async function runPage({ user, token }: PagesLoad["pages"][number], at: number) {
     await sleep(((startMs - Date.now()) * at) / pages.length);
-    await using tailrace = library?.connect(library.urls, { token });
-    const transport =
-      library && tailrace
-        ? new library.TailraceChatTransport({ api, headers: { user }, tailrace, prefix: `users/${user}/` })
-        : new DefaultChatTransport({ api });
+    await using transport = await transportOf(api, { user, token });
     let chat = newChat();
     for (let turn = at; Date.now() < endMs - answerMinMs; turn++) {
       if (turn % questionsPerChat === 0) chat = newChat();
@@ -91,9 +94,23 @@ async function runPages({ api, pages, discovers, startMs, endMs }: PagesLoad) {
   }
 
   await Promise.all(pages.map(runPage));
-  return { arrived, failures, ...percentiles(delaysMs), firstTokenMs: percentiles(firstTokensMs).p50Ms };
+  const firstTokenMs = percentiles(firstTokensMs).p50Ms;
+  return { arrived, unfinished: begun - finished, failures, ...percentiles(delaysMs), firstTokenMs };
 }
 
-function newChat(): { chatId: string; messages: UIMessage[] } {
+async function transportOf(
+  api: string,
+  { user, token }: PagesLoad["pages"][number],
+): Promise<Pick<ChatTransport<UIMessage>, "sendMessages"> & AsyncDisposable> {
+  if (target.kind === "nats") return await (await import("./nats.ts")).natsTransport(target.urls, api);
+  if (target.kind === "redis")
+    return Object.assign(new DefaultChatTransport({ api }), { async [Symbol.asyncDispose]() {} });
+  const { connect, TailraceChatTransport } = await clientIn(target.sources);
+  const tailrace = connect(target.urls, { token });
+  const transport = new TailraceChatTransport({ api, headers: { user }, tailrace, prefix: `users/${user}/` });
+  return { sendMessages: (options) => transport.sendMessages(options), [Symbol.asyncDispose]: () => tailrace.close() };
+}
+
+function newChat(): Chat {
   return { chatId: crypto.randomUUID(), messages: [] };
 }

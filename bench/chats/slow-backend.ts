@@ -20,7 +20,7 @@ const questionsAtOnce = 16;
 const retryMs = 200;
 
 const target = givenTarget();
-if (target.kind === "redis") throw new Error("Slow answers need nodes");
+if (!("sources" in target)) throw new Error("Slow answers need nodes");
 const { connect, handleChat } = await clientIn(target.sources);
 const tailrace = connect(target.urls, { token: target.token });
 

@@ -11,18 +11,24 @@ import { type GuideCluster, startGuideCluster } from "../../test/support/guide-c
 import { fourthReleasedCommit, repository, unpackReleased } from "../../test/support/released.ts";
 import { dependenciesAt } from "../../test/tools/downloads.ts";
 import { host, oneNode, programIn, threeNodes } from "../cluster/setups.ts";
+import { jetStream, startJetStreamCluster } from "../peers/jetstream.ts";
 import { PeerProcess } from "../peers/peer-process.ts";
-import { find, install, installHint } from "../peers/programs.ts";
+import { type FoundProgram, find, install, installHint, type Program } from "../peers/programs.ts";
 import { pingRedis, redis } from "../peers/redis.ts";
 import type { Target } from "./child.ts";
+import { chatsStream } from "./nats.ts";
 
 export interface System extends AsyncDisposable {
   readonly name: string;
+  /** Of another project's server. */
+  readonly program?: FoundProgram;
   readonly target: Target;
   readonly pids: readonly (number | undefined)[];
   tokenOf(user: string, discovers: boolean): Promise<string>;
   /** Totals since the start, over all nodes. */
   counts(): Promise<Record<string, number>>;
+  /** The same for the streams that overload has rejected, and the elections after a lost leader. */
+  troubles?(): Promise<{ readonly rejections: number; readonly elections: number }>;
 }
 
 interface NodesOptions {
@@ -61,6 +67,14 @@ export async function startNodes(folder: string, options: NodesOptions): Promise
     pids: cluster.nodes.map(({ pid }) => pid),
     tokenOf: async (user, discovers) => (discovers ? backendToken : await guide.tokenOf(user)),
     counts: () => countsOf(guide),
+    async troubles() {
+      const all = await guide.metrics();
+      const total = (name: string) => all.reduce((sum, metrics) => sum + metrics.sum(name), 0);
+      return {
+        rejections: total("tailrace_overload_rejections_total"),
+        elections: total("tailrace_reelections_total"),
+      };
+    },
     [Symbol.asyncDispose]: guide[Symbol.asyncDispose],
   };
 }
@@ -96,19 +110,42 @@ function packetsOn(ports: readonly number[]): number {
 
 /** Redis with its defaults. Undefined if it is missing. */
 export async function startRelay(folder: string, mayInstall: boolean): Promise<System | undefined> {
-  if (mayInstall && !find(redis)) install(redis);
-  const program = find(redis);
-  if (!program) return void console.log(`\nRedis is missing. Add --install, which runs: ${installHint(redis)}`);
+  const program = found(redis, mayInstall);
+  if (!program) return undefined;
   const [port = 0] = await freePorts(host, 1);
   const args = ["--bind", host, "--port", `${port}`, "--dir", folder];
   const server = new PeerProcess(program.path, { args, logFile: path.join(folder, "redis.log") });
   await server.waitUntilReady(() => pingRedis(port));
   return {
     name: `resumable-stream on Redis ${program.version}`,
+    program: { ...program, version: `resumable-stream on Redis ${program.version}`, settings: "defaults" },
     target: { kind: "redis", url: `redis://${host}:${port}` },
     pids: [server.pid],
     tokenOf: async () => "",
     counts: async () => ({}),
     [Symbol.asyncDispose]: () => server.end("SIGKILL"),
   };
+}
+
+/** Three servers of NATS. Undefined if the program is missing. */
+export async function startNats(folder: string, mayInstall: boolean): Promise<System | undefined> {
+  const program = found(jetStream, mayInstall);
+  if (!program) return undefined;
+  const { urls, processes } = await startJetStreamCluster(program, folder, chatsStream);
+  return {
+    name: `${program.name} ${program.version} with three replicas`,
+    program,
+    target: { kind: "nats", urls: [...urls] },
+    pids: processes.map(({ pid }) => pid),
+    tokenOf: async () => "",
+    counts: async () => ({}),
+    [Symbol.asyncDispose]: async () => void (await Promise.all(processes.map((server) => server.end("SIGKILL")))),
+  };
+}
+
+function found(program: Program, mayInstall: boolean): FoundProgram | undefined {
+  if (mayInstall && !find(program)) install(program);
+  const there = find(program);
+  if (!there) console.log(`\n${program.name} is missing. Add --install, which runs: ${installHint(program)}`);
+  return there;
 }

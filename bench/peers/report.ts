@@ -18,6 +18,7 @@ export type Unit = "/s" | "MB/s" | "ms" | "µs" | "MB" | "kB" | "%" | "";
 /** The name of the side that runs the last release. */
 export const previousRelease = "previous release";
 export const pythonBackend = "Python backend";
+export const redisRelay = "Redis relay";
 
 export interface Side {
   readonly name: string;

@@ -3,6 +3,7 @@ import { threeNodes } from "../cluster/setups.ts";
 import { leaderOf } from "../cluster.ts";
 import { compare, type Rounds } from "./compare.ts";
 import { startEtcd } from "./etcd.ts";
+import { startJetStreamCluster } from "./jetstream.ts";
 import type { FoundPrograms } from "./programs.ts";
 import type { Measurement } from "./report.ts";
 import { clientsOf, rate } from "./subjects.ts";
@@ -11,7 +12,7 @@ import { smallStream, tailraceAt } from "./tailrace.ts";
 /** The warm-up lasts as long as this many runs. */
 const warmUpFactor = 10;
 
-/** Compares three tailrace nodes with three etcd members, all on this machine. */
+/** Compares three tailrace nodes with three servers of NATS and of etcd, all on this machine. */
 export async function compareThreeNodes(
   folder: string,
   programs: FoundPrograms,
@@ -20,10 +21,13 @@ export async function compareThreeNodes(
   const { nodes } = await startCluster({ ...threeNodes, folder });
   const leader = await leaderOf(nodes, smallStream);
   const follower = nodes.find((node) => node !== leader) ?? leader;
-  const etcd = programs.etcd ? [await startEtcd(programs.etcd, folder, 3)] : [];
+  const peers = [
+    ...(programs.jetStream ? [await startJetStreamCluster(programs.jetStream, folder)] : []),
+    ...(programs.etcd ? [await startEtcd(programs.etcd, folder, 3)] : []),
+  ];
   const atLeader = await clientsOf([tailraceAt(leader)], (system) => system.smallAppends());
   const atFollower = await clientsOf([tailraceAt(follower)], (system) => system.smallAppends());
-  const puts = await clientsOf(etcd, (system) => system.smallAppends());
+  const puts = await clientsOf(peers, (system) => system.smallAppends());
   const leaders = [...atLeader, ...puts].map(rate);
   const measurements = [
     await compare({ work: "append 100 B, three nodes, at the leader", unit: "/s" }, leaders, rounds),
@@ -41,7 +45,7 @@ export async function compareThreeNodes(
   if ((await leaderOf(nodes, smallStream)) !== leader) {
     throw new Error("The stream's leader changed during the run, so the figures are wrong. Run it again.");
   }
-  const processes = [...nodes, ...etcd.flatMap((cluster) => cluster.processes)];
+  const processes = [...nodes, ...peers.flatMap((cluster) => cluster.processes)];
   for (const process of processes) await process.end("SIGKILL");
   return measurements;
 }

@@ -10,29 +10,29 @@ import {
   pythonBackend,
   type Report,
   type Reports,
+  redisRelay,
 } from "../../bench/peers/report.ts";
 import { present } from "../../src/base/assert.ts";
 import { type Parts, table } from "./markdown.ts";
 
-/** The README's rows: a group, its work, and the words for a reader who is new to the benchmarks. */
+/** The README's rows, all of three nodes: a group, its work, and the words for a reader who is new to the benchmarks. */
 const headlines = [
-  ["small", "append 100 B, gRPC, 64 in flight", "appends of 100 B, on one node"],
-  ["bulk", "append 100 KB (tailrace: AppendStream, 1,000 records), 16 in flight", "appends of 100 KB, on one node"],
+  ["three-nodes", "append 100 B, three nodes, at the leader, warmed up", "appends of 100 B"],
   [
     "answers",
     "three nodes: most answers at once with a 99th percentile below 250 ms, by Durable Streams",
-    "live streams of 10 records a second, on three nodes",
+    "live streams of 10 records a second",
   ],
-  ["chats", "3 nodes, most chats at once with 99 % of tokens within 250 ms", "AI chats at once, on three nodes"],
-  ["chats", "3 nodes, 30 chats: from the model to the page, median", "a token's delay from model to page, at 30 chats"],
+  ["chats", "3 nodes, most chats at once with 99 % of tokens within 250 ms", "AI chats at once"],
+  ["chats", "3 nodes, 10 chats: from the model to the page, median", "a token's delay from model to page, at 10 chats"],
 ] as const;
 
-/** Beside other systems, but not beside variants of tailrace. */
+/** Beside the systems that give the same guarantee. */
 export function headlinesOf(reports: Reports): Measurement[] {
   return headlines.map(([group, work, words]) => {
     const found = reports[group]?.measurements.find((each) => each.work === work);
     const measurement = present(found, `the benchmark has measured "${work}"`);
-    const sides = measurement.sides.filter(({ name }) => name !== previousRelease && name !== pythonBackend);
+    const sides = measurement.sides.filter(({ name }) => ![previousRelease, pythonBackend, redisRelay].includes(name));
     return { ...measurement, work: words, sides };
   });
 }
@@ -56,8 +56,11 @@ export function detailsOf(reports: Reports, group: string): string {
 }
 
 function isDetail({ work }: Measurement): boolean {
-  return /, steps of |, 40 answers|short lives|records delivered|the busiest one's|^voters .* at another voter/.test(
-    work,
+  const ofChats =
+    /first minute|^3 nodes, 10 chats: the busiest|^6 nodes, .*(from the|percentile|backend)|overload: (elec|mem)/;
+  return (
+    ofChats.test(work) ||
+    /, steps of |, 40 answers|short lives|records delivered|^voters .* at another voter/.test(work)
   );
 }
 
@@ -110,5 +113,5 @@ export function headlineParts(reports: Reports): Parts {
     formatMedian(ours, unit),
     others.map((other) => `${other.name}: ${formatMedian(other, unit)}`).join("; "),
   ]);
-  return { "headline figures": table(["work", "tailrace", "in the same run"], rows) };
+  return { "headline figures": table(["on three nodes", "tailrace", "in the same run"], rows) };
 }

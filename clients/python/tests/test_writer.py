@@ -253,3 +253,22 @@ async def test_retries_end_without_a_majority(cluster, client, stream):
         with cluster.frozen(*cluster.urls[1:]), pytest.raises(tailrace.UnavailableError) as raised:
             await impatient.stream(stream.name).append("b")
     assert raised.value.may_be_stored
+
+
+async def test_a_quiet_writer_outlasts_a_proxy_that_keeps_choosing_a_frozen_node(proxy, stream, monkeypatch):
+    client = proxy.client
+    post, tries = client._nodes._post, []
+
+    async def frozen(route, method, request, headers, patience_s):
+        if method.endswith("KeepAlive"):
+            tries.append(method)
+            # One after the other, these would outlast the timeout.
+            if len(tries) <= 4:
+                await asyncio.sleep(patience_s + request.get("waitMs", 0) / 1000)
+                raise tailrace.UnavailableError("no response")
+        return await post(route, method, request, headers, patience_s)
+
+    monkeypatch.setattr(client._nodes, "_post", frozen)
+    async with client.stream(stream.name).writer(timeout=3) as writer:
+        await until(lambda: len(tries) > 7)
+    assert writer.close_reason == "done"

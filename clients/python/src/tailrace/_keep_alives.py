@@ -18,6 +18,8 @@ _JOINED_MAX = 500
 _GATHER_S = 0.05
 _SEPARATE_MAX = 4
 """Up to this many keep-alives have calls of their own."""
+_RACED_MAX = 6
+"""Limit on the tries of one keep-alive that are open at once."""
 _SEPARATE_S = 10.0
 """An older node lacks the RPC, and a proxy may not forward it. For this long, keep-alives travel one by one."""
 _PASSING_CODES = ("unauthenticated", "resource_exhausted", "unavailable", "deadline_exceeded", "canceled")
@@ -49,17 +51,37 @@ class KeepAlives:
         self._separate_until = 0.0
 
     async def wait(self, target: Json, wait_s: float) -> bool:
-        """Waits for the stream's end. After False, `send` must find out what has failed."""
+        """Waits for the stream's end. After False, `send_now` must find out what has failed."""
         self._count += 1
         try:
             outcome = await self._join(target, wait_s) if time.monotonic() >= self._separate_until else None
             if outcome is None:
-                await self.send(target | {"waitMs": round(wait_s * 1000)}, wait_s)
+                # A retry would wait again, and so learn too late that it has met a frozen node too.
+                sending = self._send(target | {"waitMs": round(wait_s * 1000)}, wait_s)
+                await asyncio.wait_for(sending, wait_s + _patience_s(wait_s) + _GATHER_S)
             return outcome is not False
+        except asyncio.TimeoutError:
+            return False
         finally:
             self._count -= 1
 
-    async def send(self, request: Json, wait_s: float) -> None:
+    async def send_now(self, target: Json, wait_s: float) -> None:
+        """A proxy may keep choosing a frozen node. So with one address, further tries begin beside a silent one."""
+        tries: list[asyncio.Task[None]] = []
+        try:
+            while True:
+                tries.append(self._nodes.spawn(self._send(target, wait_s)))
+                has_next = len(self._nodes.routes.all) == 1 and len(tries) < _RACED_MAX
+                gap_s = wait_s / _RACED_MAX if has_next else None
+                done, _ = await asyncio.wait(tries, timeout=gap_s, return_when=asyncio.FIRST_COMPLETED)
+                if done:
+                    await asyncio.gather(*done)
+                    return
+        finally:
+            for one in tries:
+                one.cancel()
+
+    async def _send(self, request: Json, wait_s: float) -> None:
         await self._nodes.call("StreamService/KeepAlive", request, patience_s=_patience_s(wait_s))
 
     async def _join(self, target: Json, wait_s: float) -> bool | None:

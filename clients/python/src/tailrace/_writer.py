@@ -199,7 +199,7 @@ class Writer:
                 elif not await keep_alives.wait(target, wait_s):
                     if self._closing:
                         await asyncio.sleep(_IDLE_S)
-                    await keep_alives.send(target, wait_s)
+                    await keep_alives.send_now(target, wait_s)
             except Exception as error:
                 # The sender may be closing the stream itself. A silent writer outlasts an outage.
                 if not self._closing and not isinstance(error, UnavailableError):

@@ -8,6 +8,7 @@ import { postgresStore } from "../../src/client/ai/postgres.ts";
 import { connect, type Tailrace } from "../../src/client/index.ts";
 import { createFetchTransport } from "../../src/client/transport/fetch-transport.ts";
 import { ErrorDetailSchema, Fate, Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
+import type { AppendRequest } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { startHoldingProxy } from "../support/holding-proxy.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
@@ -78,11 +79,11 @@ async function callsOfQuestions(store?: ChatStore): Promise<string[]> {
 }
 
 test(
-  "a question that is answered at once takes 5 requests, or 7 at a backend that must read its chat",
+  "a question that is answered at once takes 6 requests in a new chat, then 5, or 7 at a backend that must read its chat",
   slow,
   async () => {
     assert.deepEqual(await callsOfQuestions(), [
-      "CreateStream Append Append Append DeleteStream",
+      "CreateStream CreateStream Append Append Append DeleteStream",
       "CreateStream Append Append Append DeleteStream",
       "Read CreateStream Append Append ListStreams Append DeleteStream",
     ]);
@@ -131,13 +132,19 @@ test("a late try of a chat's first append doesn't bring the deleted chat back", 
   assert.deepEqual(await app.streams(), []);
 });
 
-test("a chat begins on a node that forbids appends to create streams", slow, async (t) => {
-  const strict = await startNode({ data: temporaryFolder(), args: ["--create-on-append", "off"] });
-  t.after(() => strict.end("SIGTERM"));
-  await using backend = connect(strict.url);
+test("a first append that no repeat has overtaken doesn't bring the deleted chat back", slow, async () => {
+  let held: AppendRequest | undefined;
+  await using backend = watchedClient((method, input) => {
+    if (method !== "Append") return;
+    held ??= input;
+    // Like the backend's death, this error ends its retries.
+    throw new ConnectError("held back", Code.PermissionDenied);
+  });
   using app = chatApp(backend);
-  await ask(app, "q", null);
-  assert.deepEqual([await app.stored(), await app.streams(), app.errors], [turns("q"), ["chats/c"], []]);
+  await app.post({ message: said("user", "secret"), chatIntent: { seen: null } });
+  await deleteChat({ ...app.place, tailrace });
+  await assert.rejects(tailrace.services.log.append(held ?? assert.fail("no append was sent")), /not_found/);
+  assert.deepEqual((await tailrace.list(`${app.prefix}chats/`)).streams, []);
 });
 
 test("an answer that is stopped between its last chunk and its close is stored as stopped", slow, async () => {

@@ -173,7 +173,7 @@ for (const name of variantsOf(["pinned", "newest"] as const)) {
   });
 }
 
-test("a chat works on a released node, whose appends can't create a stream safely", {
+test("a chat works on a released node", {
   ...slow,
   ...needsRelease(fifthReleasedCommit),
 }, async (t) => {

@@ -133,7 +133,8 @@ async def test_a_question_that_is_answered_at_once_takes_few_requests(app, proxy
         assert later == "CreateStream Append Append DeleteStream"
         assert elsewhere == "CreateStream Append Append ListStreams DeleteStream"
     else:
-        assert new == later == "CreateStream Append Append Append DeleteStream"
+        assert new == "CreateStream CreateStream Append Append Append DeleteStream"
+        assert later == "CreateStream Append Append Append DeleteStream"
         assert elsewhere == "Read CreateStream Append Append ListStreams Append DeleteStream"
     assert await app.texts() == [("a b",), ("ab",), ("c",), ("c",), ("d",), ("d",)]
 

@@ -3,7 +3,6 @@
  * @module
  */
 import type { ContextValues } from "@connectrpc/connect";
-import { unknownStreamId } from "../../model/stamp.ts";
 import { appendBatch } from "../append/append.ts";
 import { payloadOf } from "../append/new-record.ts";
 import { releaseProducer, takeProducer } from "../append/producer-pool.ts";
@@ -17,10 +16,7 @@ import { PageStream } from "../stream.ts";
 import { ChatError } from "./chat-error.ts";
 import { type ChatRecord, type ChatRecords, offsetAfter } from "./chat-log.ts";
 
-/** An append to this id creates the stream. If it exists, the transport sends the append again with its id. */
-const noStream = BigInt(unknownStreamId);
-
-/** @param contextOf Returns the context for an append to an existing stream. */
+/** @param contextOf Returns the context for an append. */
 export function recordsInStream(
   tailrace: PageClient,
   name: string,
@@ -44,38 +40,28 @@ export function recordsInStream(
     }
   }
 
-  /** With its stamp, a late try can't revive a deleted chat. */
-  async function appendFirst(value: string) {
-    const createAndAppend = async (error: unknown) => {
-      // The cluster may forbid appends to create streams, or a quota may allow only a shorter lifetime.
-      const failure = toRequestError(error);
-      if (!isDeletion(failure) && failure.detail?.field !== "settings.idle_ttl_s") throw error;
-      const streamId = await createWithinQuota(
-        { create: (given) => PageStream.create(open(), given, undefined) },
-        idleTtlMs,
-      );
-      return await appendTo(streamId ?? (await open().describe())?.streamId ?? noStream, 0, value);
-    };
-    return await appendTo(noStream, 0, value)
-      .catch(createAndAppend)
-      .catch(async (error: unknown) => {
-        // A trim may have deleted all records.
-        const found = toRequestError(error).conflict && (await open().describe());
-        if (!found?.startOffset) throw error;
-        return await appendTo(found.streamId, found.startOffset, value);
-      });
+  /** The creation is separate. An append that creates its stream could arrive after the chat's deletion, with its text. */
+  async function appendFirst(value: string): Promise<string | undefined> {
+    const create = (given?: { idleTtlMs: number }) => PageStream.create(open(), given, lastTryMs);
+    const streamId = (await createWithinQuota({ create }, idleTtlMs)) ?? (await open().describe())?.streamId;
+    if (streamId === undefined) return undefined;
+    return await appendTo(streamId, 0, value).catch(async (error: unknown) => {
+      // A trim may have deleted all records.
+      const found = toRequestError(error).conflict && (await open().describe());
+      if (!found?.startOffset) throw error;
+      return await appendTo(found.streamId, found.startOffset, value);
+    });
   }
 
   /** Returns the record's position. With the stream's id, a late append can't revive a deleted chat. */
-  async function appendTo(streamId: bigint, expectedOffset: number, value: string): Promise<string> {
-    const { client, settings, closed, appending } = PageStream.contextOf(open());
+  async function appendTo(streamId: bigint | undefined, expectedOffset: number, value: string): Promise<string> {
+    const { client, closed, appending } = PageStream.contextOf(open());
     const payload = await payloadOf([{ value }], text);
     checkOpen(closed, `append to "${name}"`);
     const producer = takeProducer(name, undefined);
     const { signal, stop } = closed.listen();
     const request = { stream: name, payload, producer, streamId, expectedOffset, signal, triesMax: patientTriesMax };
-    const more = streamId ? { contextValues: contextOf?.() } : { settings, overloadMaxMs: lastTryMs };
-    const sending = appendBatch(client, { ...request, ...more });
+    const sending = appendBatch(client, { ...request, contextValues: contextOf?.() });
     const response = await appending.add(sending.finally(stop));
     releaseProducer(name, producer);
     return expectedOffset + historyOf(response.streamId, response.digest);
@@ -86,7 +72,7 @@ export function recordsInStream(
     async append(after, record) {
       try {
         if (after === undefined) return await appendFirst(record.text);
-        return await appendTo(parsePosition(after).streamId ?? noStream, offsetAfter(after), record.text);
+        return await appendTo(parsePosition(after).streamId, offsetAfter(after), record.text);
       } catch (error) {
         const failure = toRequestError(error);
         if (failure.conflict?.kind === "offsetTaken" || isDeletion(failure)) return undefined;

@@ -87,8 +87,6 @@ export interface AppendOptions {
   readonly refuseElsewhere?: boolean | undefined;
   /** Maximum number of tries with a producer. Default: 10. Without a producer, only a throttled batch is retried. */
   readonly triesMax?: number | undefined;
-  /** Limit on a try's wait for an overloaded cluster to create the stream. Default: none. @internal */
-  readonly overloadMaxMs?: number | undefined;
   /** When the batch was first sent (`Date.now()`), if an earlier call has sent it and the outcome is unknown. */
   readonly sentAtMs?: number | undefined;
   /** Awaited before a retry, in place of the pause, if no try so far can have stored the batch. May throw to give up. */
@@ -155,7 +153,7 @@ async function sendBatch(client: TailraceClient, options: AppendOptions): Promis
   const delayAfter = retryDelays(triesMax);
   for (;;) {
     try {
-      return acknowledged(await whenAdmitted(send, signal, options.overloadMaxMs));
+      return acknowledged(await whenAdmitted(send, signal));
     } catch (error) {
       const failure = toRequestError(error, signal);
       const delayMs = delayAfter(failure);

@@ -25,7 +25,7 @@ const { once, repeat, race, move } = Way;
 
 /** By the name of the RPC. Reads need no guard, nor do the calls on a lease, which name it by its id. */
 export const repeats: Readonly<Record<string, readonly [Way, ...Guard[]]>> = {
-  // LogService. A close without a stream's id, and an append to the id 0, need a stamp too: see `guardsOf`.
+  // LogService. A close without a stream's id needs a stamp too: see `guardsOf`.
   Append: [move, "producer"],
   // The batches of these two are sent again by new calls, with their producers.
   AppendStream: [once],
@@ -141,8 +141,7 @@ export function may(way: Way, call: Try): boolean {
 export function guardsOf({ method, input }: Try): readonly Guard[] {
   const [, ...guards] = repeats[method] ?? [];
   const { close, streamId, batch, records }: Fields = input;
-  // With a stamp and the id 0, an append goes only to a stream that it creates.
-  if (!close) return method === "Append" && streamId === 0n ? ["stamp", ...guards] : guards;
+  if (!close) return guards;
   // Without records, there is nothing to store twice.
   // rule repeated-close-needs-guard
   return [streamId ? "streamId" : "stamp", ...(batch?.length || records?.length ? guards : [])];

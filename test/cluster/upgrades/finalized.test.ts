@@ -3,7 +3,6 @@
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { test } from "node:test";
-import { connect } from "../../../src/client/index.ts";
 import { clusterOf, createMeta } from "../../../src/membership/meta-creation.ts";
 import { metaGroup } from "../../../src/stream/meta-log.ts";
 import { LogService } from "../../../src/wire/gen/tailrace/v1/log_pb.ts";
@@ -183,13 +182,8 @@ test("a cluster with an older founder is finalized only by the command", withRel
       /^not finalized: .*\n\ndowngrade to 0\.1\.0: possible$/m,
     );
   });
-  // An older leader would let a late try of this append create the stream again.
-  await using client = connect(url);
-  const createByAppend = () => client.services.log.append({ stream: "s", streamId: 0n, records: [{}] });
-  await assert.rejects(createByAppend(), /not_found/);
   assert.match(await runOk(url, finalize), /rules out a downgrade/);
   assert.deepEqual(await blockersAt(cluster.node("a")), levels);
-  assert.equal((await createByAppend()).nextOffset, 1n);
 });
 
 async function blockersAt({ url }: ClusterNode): Promise<readonly string[]> {

@@ -101,9 +101,7 @@ class Nodes:
     async def _repeat(self, method: str, request: Json, patience_s: float, awaits_admission: bool = True) -> Json:
         self.bind()
         begin = time.monotonic()
-        # With a stamp and the unknown id, an append goes only to a stream that it creates.
-        creates = method == "LogService/Append" and request.get("streamId") == UNKNOWN_STREAM_ID
-        stamp = {STAMP_HEADER: _stamps.get(self._cluster, NO_STAMP)} if GUARDS[method] == "stamp" or creates else {}
+        stamp = {STAMP_HEADER: _stamps.get(self._cluster, NO_STAMP)} if GUARDS[method] == "stamp" else {}
         stamp_tries = 1
         causes: dict[Route, TailraceError] = {}
         may_be_stored, may_renew, tries = False, callable(self._token), 0

@@ -5,7 +5,7 @@ import { appendAtLeader, withClientField } from "../../../routing/append-message
 import type { AppendResult, Stream } from "../../../stream/types.ts";
 import { appendedRange } from "../../../wire/append-response.ts";
 import type { Call } from "../call/call.ts";
-import { type ApiContext, openCluster, openStreams } from "../context.ts";
+import type { ApiContext } from "../context.ts";
 import { shownError } from "../shown-error.ts";
 import { findSuccessor } from "../stream-by-name.ts";
 import { withOwnProducer } from "./own-producer.ts";
@@ -25,7 +25,7 @@ type Appended = AppendResult | Uint8Array;
 
 /** Appends one batch, and resolves with a serialized AppendResponse. `call.fate` is the outcome of a failure. */
 export async function append(api: ApiContext, given: AppendCommand, call: Call): Promise<Uint8Array> {
-  const command = withOwnProducer(api, given.stream, withoutLateClose(withoutLateCreation(api, given), call), call);
+  const command = withOwnProducer(api, given.stream, withoutLateClose(given, call), call);
   const { payload, streamId, mediaType } = command;
   const { span } = call;
   // rule forwarded-append-is-like-any-other
@@ -69,16 +69,6 @@ export async function append(api: ApiContext, given: AppendCommand, call: Call):
       api.appendTimes.ended(name, startMs);
     }
   }
-}
-
-/**
- * An append to the unknown id relies on its stamp to keep a late try from creating the stream. An older leader of the
- * catalogue would ignore that stamp, so the client must then create the stream separately.
- */
-function withoutLateCreation(api: ApiContext, command: AppendCommand): AppendCommand {
-  if (command.streamId !== unknownStreamId) return command;
-  const isStandalone = openStreams(api).isStale === undefined;
-  return isStandalone || openCluster(api).features.isUsed("level_3") ? command : { ...command, mustExist: true };
 }
 
 /**

@@ -11,11 +11,9 @@ from dataclasses import dataclass
 from datetime import datetime, timezone
 from typing import NamedTuple, Protocol, TypeVar
 
-from .._appends import records_of
-from .._client import Stream, settings_of
-from .._errors import ConflictError, InvalidRequestError, Json, PositionError, StreamExistsError, StreamNotFoundError
+from .._client import Stream
+from .._errors import ConflictError, InvalidRequestError, PositionError, StreamExistsError, StreamNotFoundError
 from .._reader import Position
-from .._repeats import UNKNOWN_STREAM_ID
 from .._tokens import encode_name
 from ._errors import ChatError
 from ._stored_json import loads
@@ -113,35 +111,11 @@ class RecordsInStream:
 
     async def append(self, after: str | None, text: str, title: str, created: datetime | None) -> str | None:
         try:
-            if after is None and (position := await self._append_first(text)):
-                return position
             # With the stream's id, a late append can't revive a deleted chat.
             offset, stream_id = (offset_after(after), int(after.split("@")[1])) if after else await self._create()
             return f"{await self._stream.append(text, expected_offset=offset, stream_id=stream_id)}@{stream_id}"
         except (ConflictError, StreamNotFoundError):
             return None
-
-    async def _append_first(self, text: str) -> str | None:
-        """Creates the stream too, with a stamp against late tries. None means to create it separately."""
-        stream, settings = self._stream, settings_of(self._idle_ttl_s, 0, "application/json")
-        request: Json = {"stream": stream.name, "records": records_of([text.encode()]), "settings": settings}
-        # The stream may be trimmed, the cluster may forbid appends to create streams, or a quota the lifetime.
-        with (
-            contextlib.suppress(ConflictError, StreamNotFoundError, InvalidRequestError),
-            stream._appends.producer() as producer,
-        ):
-            request |= {"expectedOffset": 0, "producer": {**producer, "sequence": 0}}
-            try:
-                response = await stream._nodes.call("LogService/Append", request | {"streamId": UNKNOWN_STREAM_ID})
-            except StreamNotFoundError as error:
-                if error.reason != "STREAM_REPLACED":
-                    raise
-                # An earlier try may have created it.
-                response = await stream._nodes.call(
-                    "LogService/Append", request | {"streamId": error.detail["streamId"]}
-                )
-            return f"0@{response['streamId']}"
-        return None
 
     async def _create(self) -> tuple[int, int]:
         try:

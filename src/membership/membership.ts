@@ -39,6 +39,9 @@ import { defaultMembershipSettings, type MembershipOptions, type MembershipSetti
 import { outdatedError } from "./outdated-folder.ts";
 import type { Callback, Found, Handshake, HandshakeResponse, JoinResponse, MemberService } from "./types.ts";
 
+const noMemberHint =
+  'No node that answers belongs to one. For a new cluster, use --bootstrap-expect. If all voters have lost their journals, stop them, and run "tailrace repair DIR --alone --save-plan plan.json" on the most complete folder';
+
 /**
  * Starts looking for other nodes. The peer port must already be open.
  * @throws {DataFolderError} The file `bootstrap` can't be read.
@@ -236,7 +239,10 @@ export class Membership implements MemberList, MemberService {
     if (cluster !== undefined) return `Joining cluster ${cluster}`;
     const { wrongPort } = this.#discovery;
     const hint = wrongPort === undefined ? "" : `. ${wrongPort}`;
-    if (this.#expect === 0) return `Looking for a cluster at ${seeds.join(", ")}${hint}`;
+    if (this.#expect === 0) {
+      const isNoneMember = this.#discovery.present().length > 0;
+      return `Looking for a cluster at ${seeds.join(", ")}${hint}${isNoneMember ? `. ${noMemberHint}` : ""}`;
+    }
     const fresh = this.#bootstrapCandidates().map(nodeOf);
     return `Found ${fresh.length} of the ${this.#expect} nodes needed to bootstrap the cluster: ${fresh.sort().join(", ")}${hint}`;
   }

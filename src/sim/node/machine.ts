@@ -53,7 +53,7 @@ export class Machine {
   isOn = false;
   /** Why the node has exited, if a restart can't help. */
   rejection: DataFolderError | undefined;
-  /** The latest error in the node's log that names a command. */
+  /** The latest line of the node's log that names a command, and is an error or says why the node doesn't start. */
   advice = "";
   /** The node's process, since when it runs, and the node once it serves. */
   server: (Running & { sinceMs: number; node?: TailraceNode; stopped?: Promise<void> }) | undefined;
@@ -183,7 +183,7 @@ export class Machine {
     const server: NonNullable<Machine["server"]> = { process, end, sinceMs: world.nowMs };
     this.server = server;
     world.trace?.(`${this.name} starts`);
-    const logger = pino({ level: world.trace ? "info" : "error", base: null }, { write: (line) => this.#logged(line) });
+    const logger = pino({ level: "info", base: null }, { write: (line) => this.#logged(line) });
     const options = { ...this.#site.optionsOf(this), logger };
     process
       .call(async () => {
@@ -209,7 +209,7 @@ export class Machine {
   #logged(line: string): void {
     const { world } = this.#site;
     const { level, msg, err } = JSON.parse(line);
-    if (level >= errorLevel && msg.includes('"tailrace ')) this.advice = msg;
+    if ((level >= errorLevel || !this.server?.node) && msg.includes('"tailrace ')) this.advice = msg;
     world.trace?.(`    ${this.name}: ${msg}${err ? ` (${err.message})` : ""}`);
     if (/^(AssertionError|TypeError|ReferenceError)$/.test(err?.type))
       world.fail(`a node has logged a bug: ${err.stack}`);

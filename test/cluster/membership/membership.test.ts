@@ -172,6 +172,12 @@ describe("nodes that find each other", () => {
     assert.match(fresh.membership.waitsFor ?? "", /^Found 2 clusters, so this node joins none of them: /);
   });
 
+  test("nodes that find only each other, and no cluster, name the ways on", { timeout }, async () => {
+    const a = await start("a", {});
+    const b = await start("b", { seeds: addresses(a) });
+    await until(() => b.timesLogged(/No node that answers belongs to one.*--bootstrap-expect.*--alone/) === 1);
+  });
+
   test("a seed name is resolved again while the node knows no peers, and all its addresses are probed", {
     timeout,
   }, async () => {

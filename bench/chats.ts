@@ -43,7 +43,7 @@ interface Run {
 
 const lightChats = 10;
 const usualChats = 90;
-const warmUpChats = 30;
+const warmUpChats = 60;
 const overloadFactor = 4;
 const searchPrecision = 1.2;
 

@@ -88,6 +88,8 @@ function runsOf(options: Options): Run[] {
   return options.nodes.flatMap((nodes) =>
     options.warmUpsS.flatMap((warmUpS) => {
       const isMain = nodes === 3;
+      // Six new processes would spend a small machine's whole first minute compiling.
+      if (nodes > 3 && warmUpS === 0 && options.warmUpsS.length > 1) return [];
       const runOf = (side: string, start: Run["start"], loads: readonly Load[]) => [
         { side, nodes, warmUpS, start, loads: options.loads ?? loads },
       ];

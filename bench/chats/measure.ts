@@ -47,7 +47,7 @@ export async function measure(
   const startMs = Date.now() + rampMs;
   const endMs = startMs + 1_000 * seconds;
   const sample = async (atMs: number) => {
-    await sleep(atMs - Date.now());
+    await sleep(Math.max(atMs - Date.now(), 0));
     const cpu = [backend.pid, pages.pid, ...system.pids].map(cpuS);
     // An overloaded node may reject the scrape.
     return { cpu, counts: await system.counts().catch(() => undefined) };

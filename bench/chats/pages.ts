@@ -77,7 +77,7 @@ async function runPages({ api, pages, discovers, startMs, endMs }: PagesLoad) {
   }
 
   async function runPage({ user, token }: PagesLoad["pages"][number], at: number) {
-    await sleep(((startMs - Date.now()) * at) / pages.length);
+    await sleep((Math.max(startMs - Date.now(), 0) * at) / pages.length);
     await using transport = await transportOf(api, { user, token });
     let chat = newChat();
     for (let turn = at; Date.now() < endMs - answerMinMs; turn++) {

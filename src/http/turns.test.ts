@@ -91,6 +91,13 @@ test("a backend has the quantum of each active user, for its calls only", async 
   assert.equal(await longestIterationMs(flood("user", 200, 0.5)), quantumMs);
 });
 
+test("a backend goes before the users that wait, and they still get their turns", async () => {
+  const { done, step, flood } = newThread();
+  await step("other", roundMaxMs);
+  await Promise.all([step("user", 1), flood("backend", 1, 1)]);
+  assert.deepEqual(done, ["other", "backend", "user"]);
+});
+
 test("a round is bounded however many clients wait, each gets its turn, and probes pass", async () => {
   const { done, flood, take, longestIterationMs } = newThread();
   const floods = Promise.all(Array.from({ length: 200 }, (_, at) => flood(`${at}`, 20, 1)));

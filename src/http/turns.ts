@@ -281,7 +281,8 @@ export class Turns {
     // New arrivals may have used up the round, and must not starve the waiters.
     const endMs = this.#charge() + roundMaxMs;
     this.#roundEndMs = endMs;
-    for (const [account, queues] of [...this.#waiting]) {
+    // Behind hundreds of users, a backend would get a turn only in every fiftieth round.
+    for (const [account, queues] of [...this.#waiting].sort(([a], [b]) => Number(a.isUser) - Number(b.isUser))) {
       if (this.#chargedUntilMs >= endMs) break;
       this.#resumed = account;
       for (const waiters of queues) {

@@ -49,8 +49,15 @@ test("a half-made fork is invisible, and after a crash it is deleted without a c
       watched.push(...changes.map(({ name }) => name));
   })().catch(() => {});
   await until(() => watched.length === 1);
-  const storedBytes = await storedBytesAt(url());
+  /** The system streams grow with time, so they are subtracted too. */
+  const hiddenBytes = async (...forks: string[]) => {
+    let bytes = await storedBytesAt(url());
+    for (const name of ["_meta", "_audit", "source", ...forks])
+      bytes -= Number((await rpcs.get(name)).stream?.storedBytes ?? 0);
+    return bytes;
+  };
   await slow.begin(url(), slow.request("fork"), 0.005);
+  await until(async () => (await hiddenBytes()) > 4_000);
 
   const place = newPath();
   const attempts = [
@@ -85,7 +92,7 @@ test("a half-made fork is invisible, and after a crash it is deleted without a c
   const copy = await restored(place);
   assert.deepEqual(await namesOf(copy), ["empty", "source"]);
   await copy.close();
-  await until(async () => (await storedBytesAt(url())) < storedBytes + 4_000);
+  await until(async () => (await hiddenBytes("empty")) === 0);
   assert.equal((await rpcs.call("LogService/Append", append)).nextOffset, "1");
 });
 

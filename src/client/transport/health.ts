@@ -5,11 +5,13 @@
  *   client leaves it only if another node is fine while it is not, so an election or an even overload moves nothing.
  * - A load balancer can't be left. While a node behind it is silent, late calls are sent to it again.
  * - A call of `fetch` is *lost* after six seconds. Each probe then uses up a dead connection, until one is answered.
+ *   A page has few connections, so it soon probes less often: thousands of pages would keep a slow node overloaded.
  * @module
  */
 import { ClusterContact } from "../../wire/gen/tailrace/v1/access_pb.ts";
 import { silenceMaxMs } from "../common/retry.ts";
 import { isWorkerd } from "../common/sharing.ts";
+import { isPage } from "./resolver.ts";
 
 /** Also the shortest interval between probes of a node. A Cloudflare Worker has few subrequests. */
 export const tickMs: number = isWorkerd ? 1_000 : 250;
@@ -20,6 +22,8 @@ const usualFactor = 3;
 const probeMinMs = 750;
 /** Longer than the interval of heartbeats. It bounds a quiet tail, a suspicion, and a call until it is lost. */
 const quietMaxMs = 6_000;
+/** A browser has six connections to an address. After this many probes for a lost call, each pause doubles. */
+const pageProbesMax = 8;
 /** A request gets one more tick for each this many bytes. */
 const uploadBytesPerTick = 16 << 10;
 /** A node that is stale or was left gets no calls for this long, while there is a better one. */
@@ -62,6 +66,8 @@ export class Health {
   #suspicion: { ageMs: number; otherFineAtMs?: number; isFine?: boolean } | undefined;
   #probedAtMs = 0;
   #answers = 0;
+  /** The probes for lost calls since the last answer. */
+  #lostProbes = 0;
 
   responded(tookMs: number): void {
     const excessMs = tookMs - this.#usualMs;
@@ -86,6 +92,7 @@ export class Health {
   answered(nowMs: number, contact: ClusterContact, isSelf: boolean): void {
     const suspicion = this.#suspicion;
     if (isSelf) this.#answers += 1;
+    if (isSelf) this.#lostProbes = 0;
     if (!suspicion) return;
     const isFine = contact !== ClusterContact.CUT_OFF;
     if (isSelf) suspicion.isFine ||= isFine;
@@ -130,10 +137,15 @@ export class Health {
       // In each tick at first, and then once a second.
       if (!otherFineAtMs && (ageMs < lateMs || ageMs % lateMs === 0)) return "other";
     }
-    if (!hasLost) return suspicion ? undefined : "end";
+    if (!hasLost) {
+      this.#lostProbes = 0;
+      return suspicion ? undefined : "end";
+    }
     // In a Worker, each call has its own timer.
-    if (Math.abs(nowMs - this.#probedAtMs) < tickMs / 2) return undefined;
+    const pauseMs = (tickMs / 2) * 2 ** (isPage() ? Math.max(this.#lostProbes + 1 - pageProbesMax, 0) : 0);
+    if (Math.abs(nowMs - this.#probedAtMs) < Math.min(pauseMs, quietMaxMs)) return undefined;
     this.#probedAtMs = nowMs;
+    this.#lostProbes += 1;
     return "self";
   }
 }

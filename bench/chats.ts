@@ -28,9 +28,12 @@ interface Options {
   readonly idle: number | undefined;
 }
 
-/** A number of chats at once. "most" searches on from the loads before it, and "overload" needs its result. */
+/**
+ * A number of chats at once. "most" searches on from the loads before it. "overload" offers a multiple of the previous
+ * release's result, and "surge" the same multiple of its own.
+ */
 export type Load = number | (typeof namedLoads)[number];
-export const namedLoads = ["most", "overload", "slow", "slow-5000"] as const;
+export const namedLoads = ["most", "overload", "surge", "slow", "slow-5000"] as const;
 
 /** One system, with one warm-up. */
 interface Run {
@@ -100,7 +103,7 @@ function runsOf(options: Options): Run[] {
       const hasPeers = isMain && warmUpS === options.warmUpsS[0];
       const runs = {
         released: runOf(previousRelease, ours({ commit }), all),
-        checkout: runOf("tailrace", ours({}), all),
+        checkout: runOf("tailrace", ours({}), isMain ? [...all, "surge"] : all),
         nats: isMain
           ? runOf(jetStream.name, (folder) => startNats(folder, install), hasPeers ? usual : [usualChats])
           : [],
@@ -151,16 +154,16 @@ async function* measureRun(run: StartedRun, { seconds, idle }: Options): AsyncGe
         console.log(`Most chats with a p99 below ${p99MaxMs} ms: ${carried}. ${tooMany} were too many.`);
         run.baseCapacity(carried);
         yield [`most chats at once with 99 % of tokens within ${p99MaxMs} ms`, carried, ""];
-      } else if (load === "overload") {
-        if (carried === 0) throw new Error('--loads must have "most" before "overload"');
-        const offered = overloadFactor * run.baseCapacity(carried);
+      } else if (load === "overload" || load === "surge") {
+        if (carried === 0) throw new Error(`--loads must have "most" before "${load}"`);
+        const offered = overloadFactor * (load === "surge" ? carried : run.baseCapacity(carried));
         const { chats, p99Ms, unfinished, elections, residentMb } = (await offer(offered, 2 * seconds)).overload;
-        yield ["overload: chats that are offered", offered, ""];
-        yield ["overload: tokens that arrive, in chats", chats, ""];
-        yield ["overload: 99th percentile", p99Ms, "ms"];
-        yield ["overload: begun answers that don't finish", unfinished, ""];
-        yield ["overload: elections", elections, ""];
-        yield ["overload: memory of the largest node", residentMb, "MB"];
+        yield [`${load}: chats that are offered`, offered, ""];
+        yield [`${load}: tokens that arrive, in chats`, chats, ""];
+        yield [`${load}: 99th percentile`, p99Ms, "ms"];
+        yield [`${load}: begun answers that don't finish`, unfinished, ""];
+        yield [`${load}: elections`, elections, ""];
+        yield [`${load}: memory of the largest node`, residentMb, "MB"];
       } else if (typeof load === "string") {
         const answers = load === "slow" ? 400 : 5_000;
         const { p50Ms, p99Ms, maxMs } = await measureSlowAnswers((await processes()).system, answers, seconds);

@@ -39,7 +39,7 @@ FOLDER, which is removed afterwards. --cluster and --peers are aliases for the p
   --servers standalone,three-nodes, and --data FOLDER, which keeps the filled data folders for later runs.
 - push accepts --seconds N, --loads requests,batches,latency,limited,delayed and --servers standalone,three-nodes.
 - secured accepts --loads decisions,tls,quota,listing,tokens, --users N and --tokens N.
-- chats accepts --servers released,checkout,nats,python,redis, --nodes N,N, --loads N,N,most,overload,slow,slow-5000,
+- chats accepts --servers released,checkout,nats,python,redis, --nodes N,N, --loads N,N,most,overload,surge,slow,slow-5000,
   --seconds N, --warm-up SECONDS,SECONDS (0: the first minute), --idle N, --commit COMMIT and --install.
 - chat-faults accepts --loads freeze,cut, each with any of -http2, -six and -nginx appended.
 - stored-chats accepts --chats N.

@@ -66,7 +66,7 @@ function model({ tokens, endMs }: Readonly<Record<string, unknown>>): ReadableSt
       let written = 0;
       let dueMs = Date.now();
       do {
-        while (dueMs > Date.now()) await sleep(Math.ceil(dueMs - Date.now()));
+        while (dueMs > Date.now()) await sleep(Math.max(Math.ceil(dueMs - Date.now()), 0));
         chunks.enqueue({ type: "text-delta", id: "text", delta: tokenAt(dueMs) });
         dueMs += 1_000 / tokensPerS;
       } while (++written < Number(tokens) && dueMs < Number(endMs));

@@ -57,7 +57,7 @@ export function detailsOf(reports: Reports, group: string): string {
 
 function isDetail({ work }: Measurement): boolean {
   const ofChats =
-    /first minute|^3 nodes, 10 chats: the busiest|^6 nodes, .*(from the|percentile|backend)|overload: (elec|mem)/;
+    /first minute|^3 nodes, 10 chats: the busiest|^6 nodes, .*(from the|percentile|backend)|(overload|surge): (elec|mem)/;
   return (
     ofChats.test(work) ||
     /, steps of |, 40 answers|short lives|records delivered|^voters .* at another voter/.test(work)

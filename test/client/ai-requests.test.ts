@@ -5,6 +5,7 @@ import { Code, ConnectError } from "@connectrpc/connect";
 import type { UIMessageChunk } from "ai";
 import { type ChatStore, deleteChat, readChat } from "../../src/client/ai/index.ts";
 import { postgresStore } from "../../src/client/ai/postgres.ts";
+import { backlogMin, backlogMinMs } from "../../src/client/ai/question-gate.ts";
 import { connect, type Tailrace } from "../../src/client/index.ts";
 import { createFetchTransport } from "../../src/client/transport/fetch-transport.ts";
 import { ErrorDetailSchema, Fate, Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
@@ -216,6 +217,37 @@ test("a page asks again after the time that the cluster names, unless it was sto
   await Promise.all([chat.stop(), stopped]);
   await chat.sendMessage({ text: "three" });
   assert.deepEqual(await app.stored(), turns("one", "three"));
+});
+
+test("a backend whose creations are backlogged rejects questions without a request", slow, async () => {
+  const released = Promise.withResolvers<void>();
+  let held = 0;
+  await using backend = watchedClient((method) => method === "CreateStream" && ++held && released.promise);
+  using app = chatApp(backend);
+  const post = (id: string) => app.post({ id, message: said("user", "q"), chatIntent: { seen: null, retries: true } });
+  const waiting = Array.from({ length: backlogMin }, (_, at) => post(`chat${at}`));
+  await until(() => held >= backlogMin);
+  const heldAtMs = Date.now();
+  await until(() => Date.now() >= heldAtMs + backlogMinMs);
+  backend.takeCalls();
+  const rejected = await post("late");
+  assert.deepEqual([rejected.status, (await rejected.json()).retryAfterMs > 0, backend.takeCalls()], [503, true, ""]);
+  released.resolve();
+  for (const response of [...(await Promise.all(waiting)), await post("late")]) {
+    assert.equal(response.status, 200);
+    await response.text();
+  }
+});
+
+test("in a surge, the cluster rejects one question for many that the backend rejects", slow, async () => {
+  await using backend = overloadedClient();
+  using app = chatApp(backend);
+  backend.load.rejections = Number.POSITIVE_INFINITY;
+  const question = { message: said("user", "q"), chatIntent: { seen: null, retries: true } };
+  for (let posts = 1; posts < 10 * backend.load.triedAtMs.length + 10; posts++) {
+    assert.equal((await app.post(question)).status, 503);
+    assert.ok(posts < 1_000, `${backend.load.triedAtMs.length} of ${posts} questions reached the cluster`);
+  }
 });
 
 test("for a page that doesn't ask again, the backend waits for an overloaded cluster", slow, async () => {

@@ -17,6 +17,7 @@ from starlette.routing import Route
 
 from tailrace import LimitError
 from tailrace.chat import ChatError, Chats, handle_chat
+from tailrace.chat._gate import BACKLOG_MIN, BACKLOG_MIN_S
 from tailrace.chat.postgres import PostgresStore
 
 
@@ -193,6 +194,29 @@ async def test_a_question_that_an_overloaded_cluster_rejects_changes_nothing(app
     assert (response.status_code, response.json()["retryAfterMs"], len(app.prompts)) == (503, 7, 1)
     assert [info.close_reason async for info in app.client.list(f"{app.prefix}answers/")] == [None]
     await app.call(stopAnswer=answer_id)
+
+
+async def test_a_backend_whose_creations_are_backlogged_rejects_questions_without_a_request(app, monkeypatch):
+    post, held, released = app.client._nodes._post, set(), asyncio.Event()
+
+    async def slow(route, method, request, *others):
+        if method.endswith("CreateStream"):
+            held.add(str(request))
+            await released.wait()
+        return await post(route, method, request, *others)
+
+    def ask(chat_id):
+        message = {"role": "user", "parts": [{"type": "text", "text": "a"}]}
+        return app.call(id=chat_id, message=message, chatIntent={"seen": None, "retries": True})
+
+    monkeypatch.setattr(app.client._nodes, "_post", slow)
+    waiting = asyncio.gather(*(ask(f"chat{at}") for at in range(BACKLOG_MIN)))
+    await until(lambda: len(held) >= BACKLOG_MIN)
+    await asyncio.sleep(BACKLOG_MIN_S)
+    rejected = await ask("late")
+    assert (rejected.status_code, rejected.json()["retryAfterMs"] > 0, "late" in str(held)) == (503, True, False)
+    released.set()
+    assert {response.status_code for response in [*await waiting, await ask("late")]} == {200}
 
 
 async def test_equal_requests_call_the_model_once_and_a_stale_one_changes_nothing(app):

@@ -18,6 +18,7 @@ import { PageStream } from "../stream.ts";
 import { ChatError, tooLarge } from "./chat-error.ts";
 import { CompactChunks, deltaOf, isTransient } from "./chunks.ts";
 import { split } from "./pieces.ts";
+import { QuestionGate } from "./question-gate.ts";
 import { defaultChatMaxBytes, type OwnAnswer, type StoredChat } from "./stored-chat.ts";
 import { TokenJoiner } from "./token-joiner.ts";
 import { bytesOf } from "./values.ts";
@@ -77,7 +78,8 @@ export class AnswerWriter {
   async create(): Promise<void> {
     if (this.isCreated) return;
     const { tailrace, idleTtlMs = defaultIdleTtlMs } = this.#chat.options;
-    const create = (given?: { idleTtlMs: number }) => PageStream.create(this.#stream, given, this.#overloadMaxMs);
+    const create = (given?: { idleTtlMs: number }) =>
+      QuestionGate.of(tailrace).watch(PageStream.create(this.#stream, given, this.#overloadMaxMs));
     this.streamId = await create({ idleTtlMs: Math.ceil(idleTtlMs * lifetimeFactor) }).catch((error: unknown) => {
       const { reason, detail } = toRequestError(error);
       if (reason !== "STREAM_EXISTS" && detail?.field !== "settings.idle_ttl_s") throw error;

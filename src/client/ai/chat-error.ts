@@ -64,6 +64,10 @@ export function tooLarge(chatMaxBytes: number, { isFull = false } = {}): ChatErr
   return new ChatError("tooLarge", { message });
 }
 
+export function overloaded(retryAfterMs: number, cause?: unknown): ChatError {
+  return new ChatError("unavailable", { cause, message: "The service is busy. Try again in a moment.", retryAfterMs });
+}
+
 export function isChatErrorReason(value: unknown): value is ChatErrorReason {
   return typeof value === "string" && Object.hasOwn(reasons, value);
 }
@@ -71,10 +75,7 @@ export function isChatErrorReason(value: unknown): value is ChatErrorReason {
 export function toChatError(cause: unknown): ChatError {
   if (cause instanceof ChatError) return cause;
   if (!(cause instanceof RequestError)) return new ChatError("failed", { cause });
-  if (isOverload(cause)) {
-    const message = "The service is busy. Try again in a moment.";
-    return new ChatError("unavailable", { cause, message, retryAfterMs: cause.retryAfterMs });
-  }
+  if (isOverload(cause)) return overloaded(cause.retryAfterMs, cause);
   const limit = cause.detail?.limit;
   if (limit?.name !== "streams_max" && limit?.name !== "catalogue_max_bytes") {
     return new ChatError(reasonOf(cause), { cause });

@@ -14,6 +14,7 @@ import { jsonHashOf } from "./json-texts.ts";
 import { turnRequestOf } from "./next-turn.ts";
 import { answerIdHeader, historyRequired } from "./old-format.ts";
 import { addOldPageTurn, addTurnWithoutHistory, errorForOldPage } from "./old-requests.ts";
+import { QuestionGate } from "./question-gate.ts";
 import { type Accepted, type Body, problemOf } from "./request.ts";
 import { readStore } from "./store-requests.ts";
 import { type ChatOptions, defaultChatMaxBytes, StoredChat } from "./stored-chat.ts";
@@ -114,6 +115,7 @@ async function ask<Message extends UIMessage>(
   { body, key, isOldPage }: { readonly body: Body; readonly key: string | undefined; readonly isOldPage: boolean },
   options: HandleChatOptions<Message>,
 ): Promise<Response> {
+  if (body.chatIntent?.retries) QuestionGate.of(options.tailrace).check();
   const { id: chatId } = body;
   const hasHistory = options.history !== false;
   if (!hasHistory && body.chatIntent?.isLastStep && !body.messages) throw new InvalidRequest(historyRequired);

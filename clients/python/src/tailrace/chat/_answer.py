@@ -54,7 +54,8 @@ class AnswerWriter(Writer):
 
         async def open_with(idle_ttl_s: float) -> None:
             self._settings = settings_of(idle_ttl_s, self._backend.writer_timeout_s, "application/json")
-            await self._open()
+            with self._backend.gate.watching():
+                await self._open()
 
         await within_quota(open_with, self._backend.idle_ttl_s, _LIFETIME_FACTOR)
 

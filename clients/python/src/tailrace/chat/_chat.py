@@ -23,6 +23,7 @@ from ._admission import Admission
 from ._chunks import CompactChunks
 from ._errors import BadRequestError, ChatError, chat_error_of
 from ._finished import KEPT_MAX_S, FinishedChats
+from ._gate import QuestionGate
 from ._log import ChatLog
 from ._pace import Pace
 from ._records import ChatKey, ChatStore, RecordsInStore, RecordsInStream, last_turn_ms, store_errors
@@ -50,6 +51,7 @@ class Backend:
     chat_max_bytes: int
     admission: Admission
     finished: FinishedChats = field(default_factory=FinishedChats)
+    gate: QuestionGate = field(default_factory=QuestionGate)
 
 
 class OwnAnswer(NamedTuple):

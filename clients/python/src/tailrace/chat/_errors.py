@@ -66,12 +66,16 @@ def chat_error_of(cause: Exception) -> ChatError:
         case LimitError(detail={"limit": {"name": "record_max_bytes" | "batch_max_bytes" | "request_max_bytes"}}):
             return ChatError("tooLarge")
         case LimitError() if is_overload(cause):
-            error = ChatError("unavailable", "The service is busy. Try again in a moment.")
-            error.retry_after_ms = cause.detail.get("retryAfterMs", 0)
-            return error
+            return overloaded(cause.detail.get("retryAfterMs", 0))
         case UnavailableError() | LimitError():
             return ChatError("unavailable")
     return ChatError("failed")
+
+
+def overloaded(retry_after_ms: int) -> ChatError:
+    error = ChatError("unavailable", "The service is busy. Try again in a moment.")
+    error.retry_after_ms = retry_after_ms
+    return error
 
 
 def too_large(chat_max_bytes: int) -> ChatError:

@@ -121,6 +121,8 @@ async def _ask(
     # Parsing and hashing a large body each take a while.
     await asyncio.sleep(0)
     request = TurnRequest(body, key, trusts_parts=trust_parts)
+    if request.retries:
+        chat.backend.gate.check()
     writer = AnswerWriter(chat, awaits_admission=not request.retries)
     try:
         stored, messages = await chat.change(

@@ -147,9 +147,17 @@ export class Pipeline {
 
   /** Authorizes an operation, and runs it where it must run. May throw synchronously. */
   run<I, O>(operation: Operation<I, O>, input: I, call: Call): O | Promise<O> {
-    if (operation.isChange) this.#api.turns.caused(call, changeCostBytes);
     call.isFinishing = !operation.isStream && !operation.isAppend;
+    if (operation.isChange) return this.#runChange(operation, input, call);
     return runAuthorized(this.#api, operation, input, call);
+  }
+
+  /** Audits a change before the front acknowledges it, so that a crash can't leave it out of the node's log. */
+  async #runChange<I, O>(operation: Operation<I, O>, input: I, call: Call): Promise<O> {
+    this.#api.turns.caused(call, changeCostBytes);
+    const output = await runAuthorized(this.#api, operation, input, call);
+    this.#api.audit.changed(operation, call);
+    return output;
   }
 
   /**
@@ -279,7 +287,7 @@ export class Pipeline {
     if (isCounted && !isPrelude)
       this.#api.metrics.called(call.rpc, protocol, code, isTimed ? durationMs / 1000 : undefined);
     this.#reports.ended(call, { protocol, code, failure, durationMs: durationMs ?? 0 });
-    if (!isPrelude && (endpoint.isChange || failure !== undefined))
+    if (!isPrelude && ((endpoint.isChange && !call.isAudited) || failure !== undefined))
       this.#api.audit.ended(endpoint, call, code, failure);
   }
 }

@@ -12,16 +12,27 @@ import { intervalMs } from "../../../src/server/service/audit/audit-log.ts";
 import { clientOperations } from "../../../src/server/service/operations/all.ts";
 import { auditRetentionAgeS, auditRetentionBytes } from "../../../src/stream/audit-settings.ts";
 import { AccessService } from "../../../src/wire/gen/tailrace/v1/access_pb.ts";
-import { temporaryFolder } from "../../support/data-folder.ts";
+import { smallLog, temporaryFolder } from "../../support/data-folder.ts";
+import { root } from "../../support/doc-pages.ts";
 import { variantsOf } from "../../support/long.ts";
-import { startNode } from "../../support/node-process.ts";
+import { ServerProcess, startNode } from "../../support/node-process.ts";
 import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../../support/runtimes.ts";
 import { unless } from "../../support/skip.ts";
 import { until } from "../../support/until.ts";
 import { allRpcs, requestOn } from "../support/all-rpcs.ts";
 import { type AuditedNode, type Entry, startAuditedNode } from "../support/audited-node.ts";
 import { Secrets } from "../support/secrets.ts";
-import { ask, bearer, type Credential, Credentials, issuer, RpcCaller, rpcProtocols } from "../support/secured-node.ts";
+import {
+  ask,
+  askRpc,
+  bearer,
+  type Credential,
+  Credentials,
+  issuer,
+  RpcCaller,
+  rpcProtocols,
+  storePolicy,
+} from "../support/secured-node.ts";
 
 const policy = {
   blocked: ["cert:blocked"],
@@ -409,6 +420,26 @@ describe("an entry names the client's address", () => {
         ],
       );
       assert.equal(await node.end("SIGTERM"), 0);
+    });
+  }
+});
+
+describe("a node that dies before it logs a change has not acknowledged it", () => {
+  const changes: Record<string, (url: string) => Promise<unknown>> = {
+    "a deletion by REST": (url) => ask(url, { method: "DELETE", path: "/v1/streams/a" }, admin),
+    "a deletion by RPC": (url) => askRpc(url, "StreamService/DeleteStream", { name: "a" }, admin),
+    "a close": (url) => askRpc(url, "StreamService/CloseStream", { name: "a" }, admin),
+  };
+  for (const [name, change] of Object.entries(changes)) {
+    test(name, { timeout: 60_000 }, async () => {
+      const dataFolder = path.join(folder, name);
+      await storePolicy(dataFolder, policy, ["a"]);
+      const tls = { ...known.server, ca: known.authority.ca };
+      const options = JSON.stringify({ dataFolder, listen: { host: "127.0.0.1", port: 0 }, log: smallLog, tls });
+      const node = new ServerProcess([process.execPath, `${root}/test/protocols/support/dying-node.ts`, options]);
+      const url = await node.until("it listened", () => /Listening at (\S+)\n/.exec(node.output())?.[1]);
+      await assert.rejects(change(url));
+      assert.equal(await node.ended, "SIGKILL");
     });
   }
 });

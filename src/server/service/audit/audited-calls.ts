@@ -79,11 +79,26 @@ export class CallAudit {
       operation: pattern === undefined ? permissionOf(endpoint.needs) : "",
       stream: stream ?? detail?.stream ?? "",
       target: target ?? "",
-      outcome: (detail && reasonOf(detail)) ?? (code === "ok" && this.#duplicates.has(channel) ? "duplicate" : code),
+      outcome: (detail && reasonOf(detail)) ?? code,
       // Authentication errors never quote a credential, so they are safe to record. Keep only the reason, which follows
       // the first colon.
       why: failure?.code === Code.Unauthenticated ? failure.rawMessage.replace(/^[^:]*: /, "") : "",
       requestId: detail?.requestId ?? "",
+    });
+  }
+
+  /** Records a change that has succeeded. If the call fails afterwards, that is a second entry. */
+  changed({ needs }: Endpoint, call: Call): void {
+    call.isAudited = true;
+    this.#add(call, {
+      unverified: "",
+      method: call.rpc,
+      operation: permissionOf(needs),
+      stream: call.stream ?? "",
+      target: call.target ?? "",
+      outcome: this.#duplicates.has(call.channel) ? "duplicate" : "ok",
+      why: "",
+      requestId: "",
     });
   }
 

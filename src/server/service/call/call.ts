@@ -49,6 +49,8 @@ export class Call<C extends Channel = Channel> implements Requester, TurnTaker {
   stream: string | undefined;
   /** The access token or the policy that the call changes, or the source of a fork, for the audit. Never contains a secret. */
   target: string | undefined;
+  /** Whether the audit log has the call's change. */
+  isAudited = false;
   /** Set by a streaming append that fails. */
   failedRequest: Pick<ErrorContext, "endsCall" | "requestNumber"> | undefined;
   /** Set if the call is traced. */

@@ -17,7 +17,8 @@ const slow = { timeout: 300_000 };
 const onLinux = unless(process.platform === "linux", "only Linux reports a process's peak memory");
 /** In CPU time. The bound is generous: a quadratic comparison takes many seconds. */
 const stallMaxMs = 1_500;
-const requestMaxMiB = 400;
+/** In TypeScript, only live objects count: parsing takes up to four copies of a body of 60 MB. */
+const requestMaxMiB = { TypeScript: 250, Python: 400 };
 
 const data = temporaryFolder();
 let node: NodeProcess;
@@ -71,16 +72,14 @@ const accepted: Record<string, () => string | object> = {
 for (const language of languages) {
   describe(language, language === "Python" ? needs(downloads.python) : {}, () => {
     /** Runs requests at a new backend, and checks what they have cost. */
-    async function measured(name: string, act: (backend: Backend, user: string) => Promise<void>, isLast = false) {
+    async function measured(name: string, act: (backend: Backend, user: string) => Promise<void>) {
       await using backend = await startBackend(language, node.url);
       await backend.post(`u${users++}`, asking("0"));
-      const idleMiB = backend.peakMiB();
+      const idleMiB = await backend.peakMiB();
       await act(backend, `u${users++}`);
-      const [stallMs, takenMiB] = [Math.round(await backend.stallMs()), backend.peakMiB() - idleMiB];
+      const [stallMs, takenMiB] = [Math.round(await backend.stallMs()), (await backend.peakMiB()) - idleMiB];
       console.log(`${language}, ${name}: held the thread for ${stallMs} ms, took ${takenMiB} MiB above ${idleMiB}`);
-      // A peak includes the garbage of a collector that runs late. Memory that is really held shows in both runs.
-      if (takenMiB >= requestMaxMiB && !isLast) await measured(name, act, true);
-      else assert.ok(stallMs < stallMaxMs && takenMiB < requestMaxMiB, `${stallMs} ms, ${takenMiB} MiB`);
+      assert.ok(stallMs < stallMaxMs && takenMiB < requestMaxMiB[language], `${stallMs} ms, ${takenMiB} MiB`);
     }
 
     test("many messages don't multiply the cost of a large stored question", { ...slow, ...onLinux }, () =>
@@ -107,8 +106,11 @@ for (const language of languages) {
     for (const [name, body] of Object.entries(accepted)) {
       test(`${name} is accepted, and stays within the bounds`, { ...slow, ...onLinux }, () =>
         measured(name, async (backend, user) => {
+          const readBefore = await readBytes();
           const { status, text } = await backend.post(user, body());
           assert.ok(status === 200 && !text.includes('"error"'), text + backend.output());
+          // Reading the question back would leave several copies of it as garbage, which Python frees at once.
+          if (language === "TypeScript") assert.ok((await readBytes()) - readBefore < 100_000, "it was read back");
         }),
       );
     }
@@ -193,6 +195,11 @@ for (const language of languages) {
       await until(() => ended > endedBefore);
     });
   });
+}
+
+async function readBytes(): Promise<number> {
+  const metrics = await (await fetch(`${node.url}/metrics`)).text();
+  return Number(/^tailrace_read_bytes_total (\d+)$/m.exec(metrics)?.[1]);
 }
 
 /** Unlike `fetch`, it gets a response that precedes the body's end. It resolves with the response's first bytes. */

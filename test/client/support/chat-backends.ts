@@ -17,7 +17,6 @@ export async function startBackend(language: (typeof languages)[number], nodeUrl
     language === "Python"
       ? [downloads.python.path("bin/python"), `${folder}/chat_server.py`]
       : [process.execPath, `${folder}/chat-server.ts`];
-  // The runner's settings for the garbage collector would distort the memory.
   const env = { PYTHONPATH: path.join(root, "clients/python/src"), PYTHONDONTWRITEBYTECODE: "1" };
   const server = new ServerProcess([...program, nodeUrl, `${chatMaxBytes}`], { env });
   const url = await server.until("it listened", () => /Listening at (\S+)\n/.exec(server.output())?.[1]);
@@ -38,8 +37,9 @@ export async function startBackend(language: (typeof languages)[number], nodeUrl
       return { status: response.status, text: await response.text() };
     },
     stallMs: async (): Promise<number> => await (await fetch(`${url}/stall`)).json(),
-    /** Only on Linux. */
-    peakMiB: () => mebibytesOf("VmHWM"),
+    /** Without garbage. Python frees it at once, so the process's peak will do, which only Linux reports. */
+    peakMiB: async (): Promise<number> =>
+      language === "Python" ? mebibytesOf("VmHWM") : await (await fetch(`${url}/peak`)).json(),
     [Symbol.asyncDispose]: async () => void (await server.end("SIGKILL")),
   };
 }

@@ -10,10 +10,15 @@ import { run, source, tool } from "./commands.ts";
 const options = { timeout: 900_000, ...needs(downloads.oldestPython), ...needs(downloads.python), ...needsPostgres };
 
 test("its tests pass on Python 3.10 and on the machine's Python", options, async () => {
-  // Both mostly wait, so they run side by side. Cancellation has changed in 3.11.
+  const oldest = downloads.oldestPython.path("env/bin/python");
+  // The writers' tests come last, when the other lane has ended.
+  const late = "test_routes.py or test_store.py or test_writer.py";
+  // The tests mostly wait, so they run in two lanes. Cancellation has changed in 3.11.
   await Promise.all([
-    assertPasses(downloads.oldestPython.path("env/bin/python")),
-    assertPasses(tool("python"), "-k", "cancel or stop or deletion or exception"),
+    assertPasses(oldest, "-k", `not (${late})`),
+    assertPasses(tool("python"), "-k", "cancel or stop or deletion or exception").then(() =>
+      assertPasses(oldest, "-k", late),
+    ),
   ]);
 });
 

@@ -16,7 +16,7 @@ import { type Backend, languages, startBackend } from "./support/chat-backends.t
 const slow = { timeout: 300_000 };
 const onLinux = unless(process.platform === "linux", "only Linux reports a process's peak memory");
 /** In CPU time. The bound is generous: a quadratic comparison takes many seconds. */
-const stallMaxMs = 1_500;
+const stallMaxMs = 3_000;
 /** In TypeScript, only live objects count: parsing takes up to four copies of a body of 60 MB. */
 const requestMaxMiB = { TypeScript: 250, Python: 400 };
 

@@ -43,7 +43,7 @@ for (const { name, load, ...max } of cases) {
   });
 }
 
-/** What each life adds to the work that the nodes do anyway. */
+/** Counts the syncs and messages per stream, from its creation to its deletion, minus the cluster's background work. */
 async function costOfLife({ app }: Stage, { lives, everyMs, busyStreams = 0 }: Load) {
   const { world, client, cluster } = app;
   let streams = 0;

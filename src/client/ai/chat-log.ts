@@ -95,8 +95,9 @@ export async function readLog(
   return { state: await fold(state, entries), position, bytes, isTrimmed, pieces, old: old.chat };
 }
 
-/** What the caller knows about the chat after an entry. With the `state`, the entry needn't be folded again. */
+/** Describes the chat as it will be once the entry is appended. */
 export interface AfterEntry extends Pick<NewRecord, "messages" | "created"> {
+  /** The state with the entry applied, if the caller has it already. Otherwise `appendEntry` computes it. */
   readonly state?: ChatState | undefined;
 }
 

@@ -48,7 +48,7 @@ export const repeats: Readonly<Record<string, readonly [Way, ...Guard[]]>> = {
   CloseStream: [move, "streamId"],
   // Like a read, it stores nothing, and counts as a use of the stream.
   KeepAlive: [move],
-  // Its keep-alives are sent again one by one, and may then be joined anew.
+  // After a failure, each writer retries its own KeepAlive. Those retries may share a new KeepAliveMany.
   KeepAliveMany: [once],
   ResumeRetention: [once],
   SetDefaults: [once],

@@ -11,8 +11,10 @@ import { checkWhole } from "./common/arguments.ts";
 import { bytes, type Codec } from "./common/codec.ts";
 import { checkOpen } from "./common/errors.ts";
 import { changeMaxMs, whenAnswered } from "./common/retry.ts";
+import { isBun } from "./common/sharing.ts";
 import { type Address, type ConnectOptions, PageClient } from "./page-client.ts";
 import { Committer } from "./read/committer.ts";
+import { pooledTails } from "./read/pooled-tails.ts";
 import { PrefixFollower, type PrefixReadOptions } from "./read/prefix-follower.ts";
 import { RecordReader, type StoredRecord } from "./read/stored-record.ts";
 import { descriptionOf, type StreamOptions, settingsOf } from "./settings.ts";
@@ -35,6 +37,13 @@ export interface RecordOfStream<Out> extends StoredRecord<Out> {
 
 /** A client of a node or cluster. */
 export class Tailrace extends PageClient {
+  readonly #poolsTails: boolean;
+
+  constructor(address: Address | readonly Address[], options: ConnectOptions = {}) {
+    super(address, options);
+    this.#poolsTails = isBun && !options.http && !options.transport;
+  }
+
   /** Returns a handle for a stream. If the stream doesn't exist, the first append or `create()` creates it. */
   override stream<In, Out>(name: string, options: StreamOptions & { readonly codec: Codec<In, Out> }): Stream<In, Out>;
   override stream(name: string, options?: StreamOptions): Stream<Uint8Array>;
@@ -43,7 +52,11 @@ export class Tailrace extends PageClient {
     options: StreamOptions & { readonly codec?: Codec<never, unknown> } = {},
   ): Stream<never, unknown> {
     const { codec = bytes } = options;
-    return new Stream(this.contextOf(name, options), (fork, settings) => this.contextOf(fork, { ...settings, codec }));
+    const contextOf = (stream: string, settings: StreamOptions) => {
+      const context = this.contextOf(stream, { ...settings, codec });
+      return this.#poolsTails ? { ...context, pool: pooledTails(context.client, context.tokens) } : context;
+    };
+    return new Stream(contextOf(name, options), contextOf);
   }
 
   /**

@@ -33,9 +33,9 @@ test("a page that appends and follows loads less than 54.9 KB, and no server-onl
   }
 });
 
-test("the full client takes less than 64.5 KB", { timeout: 60_000 }, () => {
+test("the full client takes less than 64.9 KB", { timeout: 60_000 }, () => {
   const bytes = gzipSync(bundlePage(folder, 'export { connect, json } from "tailrace/client";')).length;
-  assert.ok(bytes < 64_500, `${bytes} bytes`);
+  assert.ok(bytes < 64_900, `${bytes} bytes`);
 });
 
 test("a function that receives pushes loads less than 3 KB", { timeout: 60_000 }, () => {

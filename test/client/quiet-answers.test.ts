@@ -1,17 +1,24 @@
 /** The open calls of a backend don't grow with its answers. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
+import { once } from "node:events";
 import * as http from "node:http";
 import * as path from "node:path";
 import { after, type TestContext, test } from "node:test";
 import { promisify } from "node:util";
+import { createRouterTransport } from "@connectrpc/connect";
 import type { UIMessageChunk } from "ai";
 import { pino } from "pino";
 import { concurrently } from "../../src/base/concurrently.ts";
 import { handleChat } from "../../src/client/ai/index.ts";
+import { joinedKeepAlives } from "../../src/client/append/joined-keep-alives.ts";
+import { isBun } from "../../src/client/common/sharing.ts";
 import { connect, type Tailrace, text } from "../../src/client/index.ts";
 import { createResumableStreamContext } from "../../src/client/resumable-stream.ts";
+import { withDetours } from "../../src/client/transport/detour.ts";
 import { createNode } from "../../src/node.ts";
+import { AccessService, ClusterContact } from "../../src/wire/gen/tailrace/v1/access_pb.ts";
+import { StreamService } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { listen } from "../support/faulty-link.ts";
 import { until, waitMaxMs } from "../support/until.ts";
@@ -72,34 +79,49 @@ async function writersOf(tailrace: Tailrace, prefix: string, count: number, writ
   return streams.map((stream) => stream.writable().signal);
 }
 
-test("400 quiet answers hold a few calls, and a stop reaches its model", options, async (t) => {
-  const { tailrace, open, waiting } = await backendOf(t);
-  const models = new Map<number, { signal: AbortSignal; end: () => void }>();
-  const responses: Promise<string>[] = [];
-  await concurrently([...Array(400).keys()], 16, async (user) => {
-    const message = { id: "q", role: "user", parts: [{ type: "text", text: "Why?" }] };
-    const body = JSON.stringify({ id: "chat", messages: [message], trigger: "submit-message" });
-    const request = new Request(url, { method: "POST", headers: { "content-type": "application/json" }, body });
-    const answer = ({ signal }: { signal: AbortSignal }) =>
-      new ReadableStream<UIMessageChunk>({
-        start(chunks) {
-          chunks.enqueue({ type: "start" });
-          models.set(user, { signal, end: () => chunks.close() });
-        },
-      });
-    responses.push((await handleChat(request, { tailrace, prefix: `quiet/chats/${user}/`, answer })).text());
-    await until(() => models.has(user));
-  });
-  await until(() => waiting() === 400 && open().length <= 9);
-  const { streams } = await direct.list("quiet/chats/7/");
-  const { name } = streams.find(({ settings }) => settings.writerTimeoutMs) ?? assert.fail();
-  await direct.stream(name).close({ reason: "stopped" });
-  const stopped = () => [...models].filter(([, { signal }]) => signal.aborted).map(([user]) => user);
-  await until(() => stopped().length > 0);
-  assert.deepEqual(stopped(), [7]);
-  for (const { end } of models.values()) end();
-  await Promise.all(responses);
-});
+test(
+  "400 quiet answers hold a few calls, and a stop reaches its model without waiting for the call's end",
+  options,
+  async (t) => {
+    const { tailrace, open, waiting } = await backendOf(t);
+    const models = new Map<number, { signal: AbortSignal; end: () => void }>();
+    const responses: Promise<string>[] = [];
+    await concurrently([...Array(400).keys()], 16, async (user) => {
+      const message = { id: "q", role: "user", parts: [{ type: "text", text: "Why?" }] };
+      const body = JSON.stringify({ id: "chat", messages: [message], trigger: "submit-message" });
+      const request = new Request(url, { method: "POST", headers: { "content-type": "application/json" }, body });
+      const answer = ({ signal }: { signal: AbortSignal }) =>
+        new ReadableStream<UIMessageChunk>({
+          start(chunks) {
+            chunks.enqueue({ type: "start" });
+            models.set(user, { signal, end: () => chunks.close() });
+          },
+        });
+      responses.push((await handleChat(request, { tailrace, prefix: `quiet/chats/${user}/`, answer })).text());
+      await until(() => models.has(user));
+    });
+    await until(() => waiting() === 400 && open().length <= 9);
+    // A stop may happen to meet the end of its call's wait, or be the only one in its call.
+    for (let user = 0; ; user++) {
+      assert.ok(user < 8, "each stop has reached its model only with the end of the shared call");
+      const prefix = `quiet/chats/${user}/`;
+      const { streams } = await direct.list(prefix);
+      const answer = direct.stream(streams.find(({ settings }) => settings.writerTimeoutMs)?.name ?? assert.fail());
+      const callOf = () => open().find(({ rpc, body }) => rpc === "KeepAliveMany" && body.includes(prefix));
+      await until(() => callOf() !== undefined);
+      const call = callOf();
+      await answer.close({ reason: "stopped" });
+      const stopped = () => [...models].filter(([, { signal }]) => signal.aborted).map(([at]) => at);
+      await until(() => stopped().includes(user));
+      assert.deepEqual(new Set(stopped()), new Set(Array(user + 1).keys()));
+      // If the call has ended with the stop, the proxy has seen that after a round trip.
+      await answer.describe();
+      if (call?.isOpen) break;
+    }
+    for (const { end } of models.values()) end();
+    await Promise.all(responses);
+  },
+);
 
 test("a newcomer is watched without a new request for the others", options, async (t) => {
   const { tailrace, keepAlives, waiting } = await backendOf(t);
@@ -117,6 +139,22 @@ test("a newcomer is watched without a new request for the others", options, asyn
     assert.equal(signal?.reason.reason, "STREAM_NOT_FOUND");
     if (!requestOf()?.body.includes("quiet/many/")) break;
   }
+});
+
+const onBun = { ...options, skip: !isBun && "only Bun's fetch limits open requests" };
+test("300 followers of one client share their calls, which leaves room for its appends", onBun, async (t) => {
+  const { tailrace, open } = await backendOf(t);
+  const streams = Array.from({ length: 300 }, (_, at) => tailrace.stream(`followed/${at}`, { codec: text }));
+  const ends: Promise<string | undefined>[] = [];
+  await concurrently(streams, 16, async (stream) => {
+    await stream.append("first");
+    const records = stream.read({ follow: true });
+    await records.next();
+    ends.push(records.next().then(({ value }) => value?.value));
+  });
+  await until(() => open().filter(({ rpc }) => rpc === "Tail").length === 64 + 3);
+  await concurrently(streams, 16, async (stream) => void (await stream.append(stream.name)));
+  assert.deepEqual(new Set(await Promise.all(ends)), new Set(streams.map(({ name }) => name)));
 });
 
 test("many resumable streams share the calls of their readers", options, async (t) => {
@@ -161,6 +199,46 @@ for (const fault of ["an older node", "broken connections"]) {
     );
   });
 }
+
+test("the two copies of late keep-alives travel in two requests, for a proxy with a frozen node", options, async () => {
+  const requests: string[][] = [];
+  const frozen = new AbortController();
+  const router = createRouterTransport(({ service }) => {
+    service(AccessService, { getCaller: () => ({ clusterContact: ClusterContact.PEER_SILENT }) });
+    service(StreamService, {
+      async *keepAliveMany({ keepAlives }) {
+        // The first tries meet the frozen node, and so does the next request.
+        if (requests.push(keepAlives.map(({ name }) => name)) <= 2) await once(frozen.signal, "abort");
+        yield { results: keepAlives.map((_, keepAlive) => ({ keepAlive, kept: {} })) };
+      },
+    });
+  });
+  const transport = () => withDetours(router, () => undefined);
+  await using proxied = connect("http://proxy", { transport, async *resolver() {}, picker: "configured" });
+  const names = [..."abcdef"];
+  const contextValues = joinedKeepAlives() ?? assert.fail();
+  await Promise.all(names.map((name) => proxied.services.streams.keepAlive({ name }, { contextValues })));
+  frozen.abort();
+  assert.deepEqual(requests, [names, names, names]);
+});
+
+test("the keep-alives at an older node leave half of Bun's requests to other calls", onBun, async () => {
+  const waitsMs: number[] = [];
+  const router = createRouterTransport(({ service }) => {
+    service(StreamService, {
+      async keepAlive({ waitMs }) {
+        waitsMs.push(waitMs);
+        await until(() => waitsMs.length === 300);
+        return {};
+      },
+    });
+  });
+  await using older = connect("http://older", { transport: withDetours(router, () => undefined) });
+  const contextValues = joinedKeepAlives() ?? assert.fail();
+  const keepAlive = () => older.services.streams.keepAlive({ name: "quiet", waitMs: 100 }, { contextValues });
+  await Promise.all(Array.from({ length: 300 }, keepAlive));
+  assert.equal(waitsMs.filter((waitMs) => waitMs > 0).length, 128);
+});
 
 test("a busy writer sends no keep-alive, and an append reports its stop", options, async (t) => {
   const { tailrace, keepAlives } = await backendOf(t);

@@ -2,8 +2,10 @@
 
 import asyncio
 import contextlib
+import functools
 import signal
 import sys
+import time
 
 import pytest
 from conftest import ROOT, contents, until
@@ -87,7 +89,7 @@ async def test_a_stop_cancels_the_block(stream, pause_s):
     assert sys.version_info < (3, 11) or asyncio.current_task().cancelling() == 0
 
 
-async def test_400_quiet_writers_hold_few_calls_and_a_stop_cancels_one(client, stream):
+async def test_400_quiet_writers_hold_few_calls_and_a_stop_does_not_wait_for_their_end(client, stream):
     writers, opening, done = [], asyncio.Semaphore(8), asyncio.Event()
 
     async def write(n):
@@ -101,10 +103,25 @@ async def test_400_quiet_writers_hold_few_calls_and_a_stop_cancels_one(client, s
     tasks = [asyncio.create_task(write(n)) for n in range(400)]
     keep_alives = client._appends.keep_alives
     await until(lambda: len(writers) == keep_alives._count == 400 and len(client._nodes._connections._exchanges) <= 9)
-    await client.stream(f"{stream.name}/7").close("stopped")
-    assert await tasks[7] == "stopped"
+
+    def call_of(name):
+        # A call that is still on its way would find the stream closed, and not wait at all.
+        sent = (call for call in keep_alives._all if call.end and call.end - call.wait_s < time.monotonic() - 0.5)
+        return next((call for call in sent if any(one.target["name"] == name for one in call.unanswered)), None)
+
+    # A stop may happen to meet the end of its call's wait.
+    for n in range(8):
+        name = f"{stream.name}/{n}"
+        await until(functools.partial(call_of, name))
+        call = call_of(name)
+        await client.stream(name).close("stopped")
+        assert await tasks[n] == "stopped"
+        if time.monotonic() < call.end:
+            break
+    else:
+        pytest.fail("each stop has cancelled its writer only with the end of the shared call")
     done.set()
-    assert (await asyncio.gather(*tasks)).count("done") == 399
+    assert (await asyncio.gather(*tasks)).count("done") == 399 - n
 
 
 @pytest.mark.parametrize("is_missing", [False, True], ids=["joined", "older node"])

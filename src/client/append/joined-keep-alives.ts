@@ -3,6 +3,7 @@
  * gets its own outcome, so retries and failover work as for any keep-alive.
  * - An open call can't grow. So a new call replaces the open ones that are no larger than itself, as in a binary counter.
  *   That leaves few calls, and a large one is not sent again for a few newcomers.
+ * - The copies of a late keep-alive never share a call, so that one of them gets past a frozen node behind a proxy.
  * - The waits in a call end together, with the earliest one. A process with no other work can then exit.
  * @module
  */
@@ -11,7 +12,7 @@ import { type KeepAliveRequest, type KeepAliveResponse, StreamService } from "..
 import { once } from "../common/client.ts";
 import { marked, toRequestError } from "../common/errors.ts";
 import { pause } from "../common/retry.ts";
-import { isWorkerd } from "../common/sharing.ts";
+import { isBun, isWorkerd } from "../common/sharing.ts";
 import type { Token } from "../common/token.ts";
 import { type Detour, detourKey, type RoutedCall } from "../transport/detour.ts";
 import { failureOf, isRenewable } from "../transport/fetch-transport.ts";
@@ -22,6 +23,8 @@ const requestMaxKeepAlives = 500;
 const gatherMs = 50;
 /** Up to this many keep-alives of a group have calls of their own. */
 const separateMax = 4;
+/** Limit on the process's keep-alives that wait at a node in calls of their own, as they must at an older node. */
+const heldMax = isBun ? 128 : Infinity;
 
 interface Waiting {
   readonly call: RoutedCall;
@@ -39,7 +42,7 @@ interface Joined {
   endMs: number;
 }
 
-/** The keep-alives for one node that have the same token, wait and deadline. */
+/** The keep-alives for one node that have the same token, wait, deadline and number of earlier tries. */
 interface Group {
   count: number;
   gathering: Joined | undefined;
@@ -53,6 +56,9 @@ interface Destination {
 }
 
 const destinations = new WeakMap<Transport, Destination>();
+/** How often each request has been sent. The copies that `race.ts` makes have the same request object. */
+const tries = new WeakMap<object, number>();
+let held = 0;
 
 /** The context for calls of KeepAlive that may be joined with others. The requests of a Worker can't share a call. */
 export function joinedKeepAlives(): ContextValues | undefined {
@@ -60,25 +66,42 @@ export function joinedKeepAlives(): ContextValues | undefined {
 }
 
 const join: Detour = async (call, finish) => {
-  const { node, token, timeoutMs } = call;
+  const { node, token, input, timeoutMs } = call;
   const destination: Destination = destinations.get(node) ?? {
     groups: new Map(),
     hasAnswered: false,
     separateUntilMs: 0,
   };
   destinations.set(node, destination);
-  if (Date.now() < destination.separateUntilMs) return await finish(undefined);
-  const key = `${waitMsOf(call)} ${timeoutMs}`;
+  if (Date.now() < destination.separateUntilMs) return await sendSeparately(call, finish);
+  tries.set(input, (tries.get(input) ?? 0) + 1);
+  const key = `${waitMsOf(call)} ${timeoutMs} ${tries.get(input)}`;
   const groups = destination.groups.get(token) ?? new Map<string, Group>();
   const group = groups.get(key) ?? { count: 0, gathering: undefined, open: new Set() };
   destination.groups.set(token, groups.set(key, group));
   group.count++;
   try {
-    return await finish(await gather(destination, group, call));
+    const response = await gather(destination, group, call);
+    return await (response ? finish(response) : sendSeparately(call, finish));
   } finally {
     if (--group.count === 0) groups.delete(key);
     if (groups.size === 0) destination.groups.delete(token);
   }
+};
+
+/** Beyond `heldMax`, a keep-alive waits in the client, so only the next one reports a stop. */
+const sendSeparately: Detour = async (call, finish) => {
+  const waitMs = waitMsOf(call);
+  if (waitMs === 0) return await finish(undefined);
+  if (held < heldMax) {
+    held++;
+    return await finish(undefined).finally(() => held--);
+  }
+  Object.assign(call.input, { waitMs: 0 });
+  const waited = pause(waitMs, call.signal, true);
+  const response = await finish(undefined);
+  await waited;
+  return response;
 };
 
 function gather(destination: Destination, group: Group, call: RoutedCall): Promise<KeepAliveResponse | undefined> {

@@ -11,6 +11,8 @@ import { either } from "./retry.ts";
 
 /** Whether this is workerd, the runtime of Cloudflare Workers. Unlike `navigator`, this global has always been there. */
 export const isWorkerd: boolean = "WebSocketPair" in globalThis;
+/** Bun's `fetch` queues the requests of a process beyond 256, so calls that are held open delay all others. */
+export const isBun: boolean = "Bun" in globalThis;
 
 const pollMs = 5;
 const heartbeatMs = 50;

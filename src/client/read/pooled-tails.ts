@@ -1,5 +1,5 @@
 /**
- * Bounds the tails of a backend that reads each of its answers, because Bun's `fetch` allows only 256 open requests.
+ * Bounds the tails of a backend that follows many streams, because Bun's `fetch` allows only 256 open requests.
  * - The first readers have calls of their own, since a shared call is replaced whenever a reader joins.
  * - Further readers join one pool until it is full, so the calls of the other pools stay as they are.
  * @module
@@ -12,7 +12,7 @@ import { openTail } from "./follower.ts";
 import { SharedTails } from "./shared-tails.ts";
 import type { TailPosition } from "./tail-position.ts";
 
-/** For the whole process, like the limit of `fetch`. */
+/** Per client, because only the readers of one client can share a call. */
 const separateMax = 64;
 /** The default of `tail_max_streams`. */
 const poolMaxReaders = 100;
@@ -24,23 +24,24 @@ interface Pool {
   readers: number;
 }
 
-let separate = 0;
+const separate = new WeakMap<TailraceClient, number>();
 /** The pool that was joined last comes last. */
 const pools = new Set<Pool>();
 
 export function pooledTails(client: TailraceClient, tokens: Tokens | undefined): Pick<SharedTails, "tail"> {
+  const count = (change: number) => separate.set(client, (separate.get(client) ?? 0) + change);
   async function* tail(
     from: TailPosition,
     signal: AbortSignal,
     onProgress = () => {},
   ): AsyncGenerator<TailResponse, void> {
-    const pool = separate < separateMax ? undefined : poolFor(client, tokens?.for(from));
+    const pool = (separate.get(client) ?? 0) < separateMax ? undefined : poolFor(client, tokens?.for(from));
     if (pool) pool.readers++;
-    else separate++;
+    else count(1);
     try {
       yield* pool ? pool.tails.tail(from, signal, onProgress) : openTail(client, [from], signal, onProgress);
     } finally {
-      if (pool === undefined) separate--;
+      if (pool === undefined) count(-1);
       else if (--pool.readers === 0) pools.delete(pool);
     }
   }

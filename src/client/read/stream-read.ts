@@ -81,6 +81,8 @@ export interface ReadContext<Out> {
   readonly tokens: Tokens | undefined;
   /** Defined in pages. */
   readonly tails: Pick<SharedTails, "tail"> | undefined;
+  /** Defined in a backend whose open calls are scarce. */
+  readonly pool?: Pick<SharedTails, "tail"> | undefined;
   /** Cursors with uncommitted progress. Closing the client commits that progress. */
   readonly committing: PendingWork;
   /** Aborts when the client is closed. */
@@ -257,7 +259,7 @@ async function waitAtNode(
 }
 
 export async function* partsOf(
-  { client, name, tokens, tails }: ReadContext<unknown>,
+  { client, name, tokens, pool, tails = pool }: ReadContext<unknown>,
   first: ReadStart,
   options: StreamReadOptions,
   callerSignal: AbortSignal,

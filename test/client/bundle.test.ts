@@ -14,11 +14,11 @@ const generated = path.join("src", "wire", "gen", "tailrace", "v1");
 
 const folder = createWebApp();
 
-test("a page that appends and follows loads less than 54.9 KB, and no server-only modules", {
+test("a page that appends and follows loads less than 55 KB, and no server-only modules", {
   timeout: 60_000,
 }, async () => {
   const code = bundlePage(folder, 'export { connect, json } from "tailrace/client/page";\n');
-  assert.ok(gzipSync(code).length < 54_900, `${gzipSync(code).length} bytes`);
+  assert.ok(gzipSync(code).length < 55_000, `${gzipSync(code).length} bytes`);
   assert.ok(!/["'](?:node:|@connectrpc\/connect-node)/.test(code));
 
   const { connect, json } = (await import(path.join(folder, "page.js"))) as typeof import("../../src/client/index.ts");
@@ -33,9 +33,9 @@ test("a page that appends and follows loads less than 54.9 KB, and no server-onl
   }
 });
 
-test("the full client takes less than 64.9 KB", { timeout: 60_000 }, () => {
+test("the full client takes less than 65 KB", { timeout: 60_000 }, () => {
   const bytes = gzipSync(bundlePage(folder, 'export { connect, json } from "tailrace/client";')).length;
-  assert.ok(bytes < 64_900, `${bytes} bytes`);
+  assert.ok(bytes < 65_000, `${bytes} bytes`);
 });
 
 test("a function that receives pushes loads less than 3 KB", { timeout: 60_000 }, () => {

@@ -6,12 +6,13 @@ import * as http from "node:http";
 import * as path from "node:path";
 import { after, type TestContext, test } from "node:test";
 import { promisify } from "node:util";
-import { createRouterTransport } from "@connectrpc/connect";
+import { Code, ConnectError, createRouterTransport } from "@connectrpc/connect";
 import type { UIMessageChunk } from "ai";
 import { pino } from "pino";
 import { concurrently } from "../../src/base/concurrently.ts";
 import { handleChat } from "../../src/client/ai/index.ts";
 import { joinedKeepAlives } from "../../src/client/append/joined-keep-alives.ts";
+import { keepAlive } from "../../src/client/append/keep-alive.ts";
 import { isBun } from "../../src/client/common/sharing.ts";
 import { connect, type Tailrace, text } from "../../src/client/index.ts";
 import { createResumableStreamContext } from "../../src/client/resumable-stream.ts";
@@ -209,7 +210,7 @@ test("the two copies of late keep-alives travel in two requests, for a proxy wit
       async *keepAliveMany({ keepAlives }) {
         // The first tries meet the frozen node, and so does the next request.
         if (requests.push(keepAlives.map(({ name }) => name)) <= 2) await once(frozen.signal, "abort");
-        yield { results: keepAlives.map((_, keepAlive) => ({ keepAlive, kept: {} })) };
+        yield { results: keepAlives.map((_, at) => ({ keepAlive: at, kept: {} })) };
       },
     });
   });
@@ -220,6 +221,26 @@ test("the two copies of late keep-alives travel in two requests, for a proxy wit
   await Promise.all(names.map((name) => proxied.services.streams.keepAlive({ name }, { contextValues })));
   frozen.abort();
   assert.deepEqual(requests, [names, names, names]);
+});
+
+test("a watching writer with a short timeout retries a late keep-alive as a pair", options, async () => {
+  const waitsMs: number[] = [];
+  const done = new AbortController();
+  const transport = createRouterTransport(({ service }) => {
+    service(StreamService, {
+      async keepAlive({ waitMs }) {
+        const count = waitsMs.push(waitMs);
+        if (count === 2) throw new ConnectError("the node is frozen", Code.DeadlineExceeded);
+        if (count === 3) await once(done.signal, "abort");
+        if (count === 5) done.abort();
+        return { streamId: 1n, writerTimeoutS: 6 };
+      },
+    });
+  });
+  await using proxied = connect("http://proxy", { transport });
+  const kept = { name: "quiet", settings: undefined, fence: undefined, mayCreate: false, isWatched: true };
+  await keepAlive(proxied.services, kept, done.signal);
+  assert.deepEqual(waitsMs, [0, 2_000, 0, 0, 2_000]);
 });
 
 test("the keep-alives at an older node leave half of Bun's requests to other calls", onBun, async () => {
@@ -235,8 +256,8 @@ test("the keep-alives at an older node leave half of Bun's requests to other cal
   });
   await using older = connect("http://older", { transport: withDetours(router, () => undefined) });
   const contextValues = joinedKeepAlives() ?? assert.fail();
-  const keepAlive = () => older.services.streams.keepAlive({ name: "quiet", waitMs: 100 }, { contextValues });
-  await Promise.all(Array.from({ length: 300 }, keepAlive));
+  const send = () => older.services.streams.keepAlive({ name: "quiet", waitMs: 100 }, { contextValues });
+  await Promise.all(Array.from({ length: 300 }, send));
   assert.equal(waitsMs.filter((waitMs) => waitMs > 0).length, 128);
 });
 

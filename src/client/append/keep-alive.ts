@@ -2,7 +2,7 @@
  * Tells the cluster that a stream's writer is alive, and learns when the stream ends.
  * @module
  */
-import type { CallOptions, ContextValues } from "@connectrpc/connect";
+import { type CallOptions, Code, type ContextValues } from "@connectrpc/connect";
 import type { TailraceClient } from "../common/client.ts";
 import { isDeletion, type RequestError, toRequestError } from "../common/errors.ts";
 import { backoffMs, pause, responseMaxMs, whenAdmitted } from "../common/retry.ts";
@@ -55,7 +55,7 @@ export async function keepAlive(
   signal: AbortSignal,
 ): Promise<RequestError | undefined> {
   const { name, settings, contextValues, fence = new Uint8Array(0) } = kept;
-  for (let intervalMs = 0, failedTries = 0; !signal.aborted; ) {
+  for (let intervalMs = 0, failedTries = 0, wasLate = false; !signal.aborted; ) {
     let pauseMs = gapMs;
     const hasTimeout = kept.timeoutMs ?? settings?.writerTimeoutS;
     const quietMs = (!kept.isWatched && intervalMs) || keepAliveAfterMs;
@@ -69,11 +69,10 @@ export async function keepAlive(
       const request = { name, streamId: kept.streamId, waitMs, fence, allowMissing: true };
       const lateMs = Math.max(Math.ceil(intervalMs * latePerInterval) || firstLateMs, lateMinMs);
       const timeoutMs = waitMs + (hasTimeout ? Math.min(lateMs * (failedTries + 1), 3 * firstLateMs) : responseMaxMs);
-      const { streamId, writerTimeoutS } = await streams.keepAlive(request, {
-        signal,
-        timeoutMs,
-        contextValues,
-      } as CallOptions);
+      const send = () => streams.keepAlive(request, { signal, timeoutMs, contextValues } as CallOptions);
+      // A short timeout leaves time for only one retry. Behind a proxy, one of a pair gets past a frozen node.
+      const isPair = wasLate && failedTries === 1 && kept.isWatched && intervalMs < intervalMaxMs;
+      const { streamId, writerTimeoutS } = await (isPair ? Promise.race([send(), send()]) : send());
       const timeoutS = streamId ? writerTimeoutS : Number(settings?.writerTimeoutS ?? writerTimeoutS);
       if (!streamId && timeoutS && kept.mayCreate) {
         // The first append reports why the stream can't be created.
@@ -92,6 +91,7 @@ export async function keepAlive(
     } catch (error) {
       const failure = toRequestError(error, signal);
       if (failure.reason === "STREAM_CLOSED" || isDeletion(failure)) return failure;
+      wasLate = failure.code === Code.DeadlineExceeded;
       const isPermanent = !failure.isPassing && !failure.retryAfterMs;
       if (isPermanent && kept.isWatched && (failure.reason === "DENIED" || failure.reason === "UNAUTHENTICATED")) {
         // A token may have expired during the wait. The retry doesn't wait, so it fails only if a write would.

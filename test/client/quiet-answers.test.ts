@@ -225,11 +225,15 @@ test("the two copies of late keep-alives travel in two requests, for a proxy wit
 
 test("a watching writer with a short timeout retries a late keep-alive as a pair", options, async () => {
   const waitsMs: number[] = [];
+  let frozen: AbortSignal | undefined;
+  let isPair = false;
   const done = new AbortController();
   const transport = createRouterTransport(({ service }) => {
     service(StreamService, {
-      async keepAlive({ waitMs }) {
+      async keepAlive({ waitMs }, { signal }) {
         const count = waitsMs.push(waitMs);
+        if (count === 3) frozen = signal;
+        if (count === 4) isPair = frozen?.aborted === false;
         if (count === 2) throw new ConnectError("the node is frozen", Code.DeadlineExceeded);
         if (count === 3) await once(done.signal, "abort");
         if (count === 5) done.abort();
@@ -240,7 +244,7 @@ test("a watching writer with a short timeout retries a late keep-alive as a pair
   await using proxied = connect("http://proxy", { transport });
   const kept = { name: "quiet", settings: undefined, fence: undefined, mayCreate: false, isWatched: true };
   await keepAlive(proxied.services, kept, done.signal);
-  assert.deepEqual(waitsMs, [0, 2_000, 0, 0, 2_000]);
+  assert.deepEqual({ waitsMs, isPair }, { waitsMs: [0, 2_000, 0, 0, 2_000], isPair: true });
 });
 
 test("the keep-alives at an older node leave half of Bun's requests to other calls", onBun, async () => {

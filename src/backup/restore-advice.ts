@@ -24,7 +24,7 @@ export interface RestoreAdvice {
 }
 
 const pushHint =
-  'Any subscriptions are paused until "tailrace push resume". They may then send a close again, with another reason and fewer records: receivers must not overwrite what they have saved';
+  'Any webhooks are paused until "tailrace push resume". They may then send a close again, with another reason and fewer records: receivers must not overwrite what they have saved';
 const pauseHint = `Retention and expiry are paused for all restored streams, so disks may fill up. ${resumeHint}`;
 const erasureHint = "Repeat the erasures and trims that came after the backup, before clients connect";
 const purgeHint =

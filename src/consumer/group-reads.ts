@@ -4,10 +4,15 @@
  * @module
  */
 import { hash } from "node:crypto";
+import { create, fromBinary } from "@bufbuild/protobuf";
 import { dueMsOf } from "../model/due-time.ts";
 import { TailraceError } from "../model/errors.ts";
 import { eachRecord, recordKey, sliceRecords } from "../model/records.ts";
 import type { BatchSlice, ReadRequest, Stream } from "../stream/types.ts";
+import { type ReceivedRecord, ReceivedRecordSchema } from "../wire/gen/tailrace/v1/consumer_pb.ts";
+import { RecordSchema } from "../wire/gen/tailrace/v1/record_pb.ts";
+import { fromPosition } from "../wire/position.ts";
+import { fromMicros } from "../wire/timestamp.ts";
 import type { RecordFacts } from "./backlogs.ts";
 
 /** Limit on the stored bytes of one read of leased records. */
@@ -118,6 +123,16 @@ export function leasedPatienceMs(
 /** The serialized `Record`. */
 export function bytesOf({ payload, start, end }: StoredRecord): Uint8Array {
   return payload.subarray(start, end);
+}
+
+/** A record that stands for a close has no append time. */
+export function receivedRecord(offset: number, deliveries: number, stored: StoredRecord): ReceivedRecord {
+  return create(ReceivedRecordSchema, {
+    offset: fromPosition(offset),
+    deliveries,
+    record: fromBinary(RecordSchema, bytesOf(stored)),
+    appendTime: stored.appendTimeMicros === 0 ? undefined : fromMicros(stored.appendTimeMicros),
+  });
 }
 
 /** Resolves with undefined if the start was trimmed, and then raises the known log start. */

@@ -285,6 +285,21 @@ export class ConsumerGroups {
     await this.#change(log, { name, offsets: [] }, (group) => ({ group: endDelays(group), lost: [] }));
   }
 
+  /** Stores a change of leased records. Resolves with undefined if the group doesn't exist. */
+  update(
+    log: Stream,
+    name: ConsumerName,
+    change: (group: StoredConsumerGroup) => LeaseUpdate,
+  ): Promise<LeaseUpdate | undefined> {
+    return this.#log.transact(log, (values) => {
+      const known = this.#find(values, name);
+      if (known === undefined) return undefined;
+      const update = change(known.group);
+      this.#store(values, name, known, update.group);
+      return update;
+    });
+  }
+
   /** Changes or creates a group, and resolves with its new state. */
   async set(
     log: Stream,
@@ -362,18 +377,12 @@ export class ConsumerGroups {
    * Applies a change to leased records. Resolves with the offsets that the lease no longer holds, or with all offsets
    * if the group doesn't exist.
    */
-  #change(
+  async #change(
     log: Stream,
     { name, offsets }: Omit<LeasedRecords, "leaseId">,
     change: (group: StoredConsumerGroup) => LeaseUpdate,
   ): Promise<readonly number[]> {
-    return this.#log.transact(log, (values) => {
-      const known = this.#find(values, name);
-      if (known === undefined) return offsets;
-      const { group, lost } = change(known.group);
-      this.#store(values, name, known, group);
-      return lost;
-    });
+    return (await this.update(log, name, change))?.lost ?? offsets;
   }
 
   #find(values: KeyedValues, name: ConsumerName): LoadedConsumerGroup | undefined {

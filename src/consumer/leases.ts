@@ -37,7 +37,7 @@ export interface LeaseRequest {
 
 /**
  * Decides which of the available records a lease takes. It must isolate the records that may have crashed a worker
- * itself: a lease that preferred them would break the selection's order.
+ * itself (see `needsOwnLease`): a lease that preferred them would break the selection's order.
  */
 export interface Selection {
   /** Gets the record as it is before its delivery. */
@@ -85,6 +85,7 @@ export function leaseRecords(stored: StoredConsumerGroup, facts: RecordFacts, re
   const dead = new Set<number>();
   let bytes = 0;
   let dueMs: number | undefined;
+  let isAlone = false;
 
   const firsts = firstOfKeys(group.open);
   const isNext = (record: OpenRecord) =>
@@ -100,7 +101,9 @@ export function leaseRecords(stored: StoredConsumerGroup, facts: RecordFacts, re
   const fits = (record: OpenRecord) => hasRoomFor(record) && (selection?.fits(record) ?? true);
   const lease = (record: OpenRecord): OpenRecord => {
     selection?.add(record);
-    const isDead = nextStep(record, deliveriesMax) === "dead";
+    const step = nextStep(record, deliveriesMax);
+    const isDead = step === "dead";
+    isAlone ||= step === "alone";
     const { deliveries, unreleased } = record;
     const leased = isDead
       ? { ...record, leaseId, dueMs: nowMs + Math.min(request.leaseMs, deadLeaseMaxMs) }
@@ -154,7 +157,7 @@ export function leaseRecords(stored: StoredConsumerGroup, facts: RecordFacts, re
     records: records.sort((a, b) => a.offset - b.offset),
     dead,
     dueMs: waitMs === undefined ? dueMs : Math.min(dueMs ?? Number.POSITIVE_INFINITY, nowMs + waitMs),
-    isAlone: suspect !== undefined,
+    isAlone,
     needsSkip: !request.maySkip && roomy.group !== stored,
   };
 }
@@ -188,6 +191,11 @@ function nextStep(
     if (expiries === 1 && deliveries + 1 >= deliveriesMax) return "alone";
   }
   return expiries >= 2 ? "alone" : "deliver";
+}
+
+/** Whether a due record is dead, or may have crashed a worker. */
+export function needsOwnLease(group: StoredConsumerGroup, record: OpenRecord): boolean {
+  return nextStep(record, deliveriesMaxOf(group)) !== "deliver";
 }
 
 /** The result of changing leased records. */

@@ -27,6 +27,10 @@ export function checkStreamPattern(pattern: string, field: string): void {
   }
 }
 
+export function isPrefixPattern(pattern: string): boolean {
+  return pattern.endsWith("*");
+}
+
 /**
  * Whether the pattern covers the stream. Only a pattern that begins with `_` covers system streams. Listing streams
  * follows the same rule.

@@ -3,8 +3,6 @@ import type { OpenRecord, StoredConsumerGroup } from "../wire/consumer-group.ts"
 
 /** Limit on the stored bytes of a request's records. A larger record is sent alone. */
 const batchMaxBytes = 1 << 20;
-/** After this many failures a record is sent alone, so that one bad record doesn't take its batch with it. */
-const sharedFailuresMax = 2;
 
 export interface BatchRules {
   /** How many requests the lease may fill. */
@@ -16,11 +14,9 @@ export interface BatchRules {
   readonly reserve: (bytes: number, requests: number, isFirst: boolean) => boolean;
   /** If true, the lease is one run of consecutive records, and waits for all earlier leases and delays. */
   readonly isInOrder: boolean;
-  /** The delivery after which a record is dead. It is never shared. Infinity without a dead-letter stream. */
-  readonly lastDelivery: number;
   readonly isPassedOver: (offset: number) => boolean;
-  /** Whether a record needs a request of its own, whatever its deliveries. */
-  readonly isAlone: (offset: number) => boolean;
+  /** Whether a record needs a request of its own. */
+  readonly isAlone: (record: OpenRecord) => boolean;
 }
 
 /** Selects the records of a lease, and divides them into requests. */
@@ -60,16 +56,12 @@ export class Batches implements Selection {
     batch.offsets.splice(batch.offsets.findLastIndex((offset) => offset < record.offset) + 1, 0, record.offset);
     batch.bytes += record.bytes;
     this.#bytes += record.bytes;
-    if (this.#mayShare(record)) this.#last = batch;
-  }
-
-  #mayShare({ offset, deliveries: failures }: OpenRecord): boolean {
-    return failures < sharedFailuresMax && failures + 1 < this.#rules.lastDelivery && !this.#rules.isAlone(offset);
+    if (!this.#rules.isAlone(record)) this.#last = batch;
   }
 
   #joinsLast(record: OpenRecord): boolean {
     const last = this.#last;
-    if (last === undefined || !this.#mayShare(record)) return false;
+    if (last === undefined || this.#rules.isAlone(record)) return false;
     return last.offsets.length < this.#rules.batchMaxRecords && last.bytes + record.bytes <= batchMaxBytes;
   }
 }

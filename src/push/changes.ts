@@ -5,6 +5,7 @@
 import { timingSafeEqual } from "node:crypto";
 import { invalidField, TailraceError } from "../model/errors.ts";
 import { holderOf } from "../model/holder.ts";
+import { isPrefixPattern } from "../model/stream-pattern.ts";
 import type { TokenCreator } from "../wire/catalogue.ts";
 import type { Subscription } from "./subscriptions.ts";
 import { openEndpoint, type PushTarget, sealEndpoint } from "./target.ts";
@@ -30,6 +31,7 @@ export interface SubscriptionSettings {
   readonly deadLetterStream: string | undefined;
   readonly deliveriesMax: number | undefined;
   readonly countUnavailable: boolean | undefined;
+  readonly pull: boolean;
   readonly takesOver: boolean;
 }
 
@@ -40,6 +42,8 @@ export interface ChangeContext {
   /** The secret to use if one is needed, and the caller has given none. */
   readonly freshSecret: Uint8Array;
 }
+
+type Creation = Pick<ChangeContext, "clusterId" | "nowMicros">;
 
 export interface SetResult {
   readonly subscription: Subscription;
@@ -52,7 +56,7 @@ export interface SetResult {
   readonly redirectsForOther: boolean;
 }
 
-/** Creates or changes a subscription. @throws {TailraceError} */
+/** Creates or changes a webhook. @throws {TailraceError} */
 export function withSettings(
   known: Subscription | undefined,
   given: SubscriptionSettings,
@@ -60,11 +64,7 @@ export function withSettings(
   context: ChangeContext,
 ): SetResult {
   const base = known ?? blankSubscription(given, context);
-  if ((given.streams ?? base.streams) !== base.streams) throw immutable("streams", base, `delivers "${base.streams}"`);
-  if ((given.ordersStream ?? base.ordersStream) !== base.ordersStream) {
-    throw immutable("order", base, `orders by ${base.ordersStream ? "stream" : "key"}`);
-  }
-  if ((given.events ?? base.events) !== base.events) throw immutable("events", base, `has the events "${base.events}"`);
+  checkImmutable(base, { ...given, pull: false });
   // After the loss of a push key, a URL replaces the whole endpoint, and the subscription keeps its position.
   const before = known && openEndpoint(context.keys, known);
   const url = given.url ?? before?.url;
@@ -84,7 +84,8 @@ export function withSettings(
     secret: before?.secret ?? given.secret ?? context.freshSecret,
     previousSecret: before?.previousSecret ?? noSecret,
   };
-  const deadLetterStream = given.deadLetterStream ?? base.deadLetterStream;
+  const changed = withSharedSettings(base, given);
+  const { deadLetterStream } = changed;
   const isOwn = holderOf(caller) === holderOf(base.owner);
   // The caller who chose the URL stays checked: an editor may not even know it. That includes an editor with the
   // owner's name, because a stolen credential of that name may have chosen the URL.
@@ -96,17 +97,13 @@ export function withSettings(
     before === undefined || isNewUrl || hasNewDeadLetters || !isSame(bytesOf(endpoint.headers), bytesOf(keptHeaders));
   return {
     subscription: {
-      ...base,
+      ...changed,
       ...sealEndpoint(context.keys, base, endpoint),
       owner: isOwnerSet ? caller : base.owner,
       previousSecretUntilMicros: before === undefined ? 0 : base.previousSecretUntilMicros,
       batch: given.batch ?? base.batch,
       concurrency: given.concurrency ?? base.concurrency,
-      timeoutMs: given.timeoutMs ?? base.timeoutMs,
-      deadLetterStream,
-      deliveriesMax: given.deliveriesMax ?? base.deliveriesMax,
       countUnavailable: given.countUnavailable ?? base.countUnavailable,
-      replayed: deadLetterStream === base.deadLetterStream ? base.replayed : undefined,
       moveFailure: "",
     },
     isCreated: known === undefined,
@@ -114,6 +111,59 @@ export function withSettings(
     areHeadersDropped: given.headers === undefined && keptHeaders.length < base.headerNames.length,
     isOwnerSet,
     redirectsForOther: redirects && !isOwnerSet && !isOwn,
+  };
+}
+
+/** Creates or changes a subscription with `pull`. @throws {TailraceError} */
+export function withPullSettings(
+  known: Subscription | undefined,
+  given: SubscriptionSettings,
+  caller: TokenCreator,
+  creation: Creation,
+): SetResult {
+  const { url, headers, secret, batch, concurrency, countUnavailable } = given;
+  const ofWebhook = { url, headers, secret, batch, concurrency, count_unavailable: countUnavailable || undefined };
+  for (const [field, value] of Object.entries(ofWebhook)) {
+    if (value === undefined) continue;
+    throw invalidField(field, `it applies to webhooks, and workers pull from "${given.name}"`, "Leave it out");
+  }
+  const base = known ?? { ...blankSubscription(given, creation), pull: given.pull, batch: 0, concurrency: 0 };
+  checkImmutable(base, { ...given, pull: true });
+  if (!isPrefixPattern(base.streams)) {
+    const hint = "Use a prefix followed by *, such as orders/*. The workers of one stream share a consumer group";
+    throw invalidField("streams", `"${base.streams}" is one stream`, hint);
+  }
+  const changed = withSharedSettings(base, given);
+  // Moves use the owner's permissions, so they must depend on the caller who has chosen their target.
+  const hasNewDeadLetters = changed.deadLetterStream !== "" && changed.deadLetterStream !== base.deadLetterStream;
+  const isOwnerSet = known === undefined || given.takesOver || hasNewDeadLetters;
+  return {
+    subscription: { ...changed, owner: isOwnerSet ? caller : base.owner },
+    isCreated: known === undefined,
+    usesFreshSecret: false,
+    areHeadersDropped: false,
+    isOwnerSet,
+    redirectsForOther: false,
+  };
+}
+
+function checkImmutable(base: Subscription, given: SubscriptionSettings): void {
+  if ((given.streams ?? base.streams) !== base.streams) throw immutable("streams", base, `delivers "${base.streams}"`);
+  if (given.pull !== base.pull) throw immutable("pull", base, base.pull ? "is for workers" : "sends to a URL");
+  if ((given.ordersStream ?? base.ordersStream) !== base.ordersStream) {
+    throw immutable("order", base, `orders by ${base.ordersStream ? "stream" : "key"}`);
+  }
+  if ((given.events ?? base.events) !== base.events) throw immutable("events", base, `has the events "${base.events}"`);
+}
+
+function withSharedSettings(base: Subscription, given: SubscriptionSettings): Subscription {
+  const deadLetterStream = given.deadLetterStream ?? base.deadLetterStream;
+  return {
+    ...base,
+    timeoutMs: given.timeoutMs ?? base.timeoutMs,
+    deadLetterStream,
+    deliveriesMax: given.deliveriesMax ?? base.deliveriesMax,
+    replayed: deadLetterStream === base.deadLetterStream ? base.replayed : undefined,
   };
 }
 
@@ -134,12 +184,13 @@ export function resealed(known: Subscription, keys: PushKeys): Subscription {
 }
 
 /** A subscription with the default settings, and without an endpoint or owner. */
-function blankSubscription(given: SubscriptionSettings, { clusterId, nowMicros }: ChangeContext): Subscription {
+function blankSubscription(given: SubscriptionSettings, { clusterId, nowMicros }: Creation): Subscription {
   if (given.streams === undefined) throw missing("streams", given);
   return {
     name: given.name,
     id: nowMicros,
     generation: 0,
+    pull: false,
     clusterId,
     streams: given.streams,
     fromMicros: given.fromMicros ?? nowMicros,
@@ -181,7 +232,7 @@ function isSame(one: Uint8Array, other: Uint8Array): boolean {
 
 function missing(field: string, { name }: SubscriptionSettings): TailraceError {
   const why = `it is missing, and there is no subscription "${name}" to change`;
-  return invalidField(field, why, "Give the streams and the URL to create it");
+  return invalidField(field, why, "Give the streams and the URL to create it, or the streams and pull");
 }
 
 function immutable(field: string, { name }: Subscription, fact: string): TailraceError {

@@ -7,10 +7,12 @@ import { create } from "@bufbuild/protobuf";
 import { errorMessageOf } from "../base/thrown.ts";
 import { appendDead } from "../consumer/dead-letters.ts";
 import { bytesOf } from "../consumer/group-reads.ts";
+import { TailraceError } from "../model/errors.ts";
 import { type PushFailure, PushFailureSchema } from "../wire/gen/tailrace/v1/push_pb.ts";
 import { fromPosition } from "../wire/position.ts";
 import { fromMicros } from "../wire/timestamp.ts";
 import type { Delivery, GroupWorker } from "./group-worker.ts";
+import { denialOf } from "./owners.ts";
 import { pushRequest } from "./request.ts";
 import type { Subscription } from "./subscriptions.ts";
 import type { PushTarget } from "./target.ts";
@@ -104,8 +106,9 @@ export class Courier {
   }
 
   async #post({ outbound, subscription }: Route, post: Post, worker: GroupWorker, delivery: Sent): Promise<void> {
-    const { clock, random, nowMicros } = this.#context;
+    const { clock, random } = this.#context;
     const { records, isProbe } = delivery;
+    const offset = records[0]?.offset;
     // After a reset, the URL may have changed, or the endpoint may have been repaired. The new throttle ignores this request.
     const { throttle } = this;
     const sentAtMs = clock.monotonicMs();
@@ -114,7 +117,7 @@ export class Courier {
     const nowMs = clock.monotonicMs();
     const inFlight = this.#posts--;
     if (post.signal?.aborted && outcome.kind !== "response") {
-      this.#failed(worker, delivery, "the endpoint was slow, and other subscriptions needed the request's memory", 0);
+      this.noteFailure(worker, offset, "the endpoint was slow, and other subscriptions needed the request's memory");
       worker.settle(delivery, { kind: "undone" });
       return;
     }
@@ -127,12 +130,11 @@ export class Courier {
     this.counters.requests[verdict]++;
     this.isGone ||= isCurrent && verdict === "gone";
     if (verdict === "delivered") {
-      this.counters.delivered += records.length;
-      this.lastSuccessMicros = nowMicros();
+      this.noteSuccess(records.length);
       worker.settle(delivery, { kind: "done" });
       return;
     }
-    this.#failed(worker, delivery, describe(outcome), outcome.kind === "response" ? outcome.status : 0);
+    this.noteFailure(worker, offset, describe(outcome), outcome.kind === "response" ? outcome.status : 0);
     const error = describe(outcome) + (outcome.kind === "response" && outcome.error ? `: ${outcome.error}` : "");
     if (verdict === "failed") worker.settle(delivery, { kind: "failed", delayMs, error });
     else worker.settle(delivery, { kind: "undone", delayMs: isCurrent ? delayMs : 0 });
@@ -149,8 +151,14 @@ export class Courier {
     return { bytes, ended: this.#move(subscription, worker, { ...delivery, records }) };
   }
 
-  async #move({ name, deadLetterStream }: Subscription, worker: GroupWorker, delivery: Delivery): Promise<void> {
+  async #move(subscription: Subscription, worker: GroupWorker, delivery: Delivery): Promise<void> {
+    const { name, deadLetterStream, pull } = subscription;
+    const { owners } = this.#context;
     try {
+      // A webhook's round has checked its owner already.
+      if (pull) await owners.confirm();
+      const denial = pull ? denialOf(owners, subscription, worker.name.stream) : undefined;
+      if (denial !== undefined) throw new TailraceError("denied", denial);
       const to = await this.#context.streams.find(deadLetterStream);
       for (const record of delivery.records) {
         const { offset, deliveries, stored } = record;
@@ -173,9 +181,14 @@ export class Courier {
     return retryAtMs > this.#context.clock.monotonicMs() ? retryAtMs : undefined;
   }
 
-  #failed({ name }: GroupWorker, { records }: Sent, message: string, status: number): void {
+  noteSuccess(records: number): void {
+    this.counters.delivered += records;
+    this.lastSuccessMicros = this.#context.nowMicros();
+  }
+
+  noteFailure({ name }: GroupWorker, firstOffset: number | undefined, message: string, status = 0): void {
     const time = fromMicros(this.#context.nowMicros());
-    const offset = fromPosition(records[0]?.offset ?? 0);
+    const offset = fromPosition(firstOffset ?? 0);
     this.lastError = create(PushFailureSchema, { time, message, status, stream: name.stream, offset });
   }
 }

@@ -1,19 +1,24 @@
 /**
  * Runs the workers of one subscription. They share the subscription's limits round robin: its concurrency, its
  * open records, and its share of the sender. A stream gets a round only after an event, never by polling.
+ * With `pull`, the waiting calls of its clients take the place of the concurrency.
  * @module
  */
+import { present } from "../base/assert.ts";
 import { timerMaxMs } from "../base/timer-limit.ts";
 import { groupOpenMax } from "../consumer/backlogs.ts";
 import type { ConsumerName } from "../consumer/consumer-log.ts";
+import { type LeaseUpdate, undoDelivery } from "../consumer/leases.ts";
 import type { Timer } from "../host/clock.ts";
 import type { CloseReason } from "../model/close-reason.ts";
 import { TailraceError } from "../model/errors.ts";
 import { holderOf } from "../model/holder.ts";
+import type { StoredConsumerGroup } from "../wire/consumer-group.ts";
 import { Courier, type Route } from "./courier.ts";
 import type { Allowance, Delivery, GroupWorker } from "./group-worker.ts";
 import type { Account, Claim } from "./memory.ts";
 import { denialOf } from "./owners.ts";
+import { leaseOf, type Pull, type Pulled, type PulledLease, Pulls, type Receives } from "./pulls.ts";
 import { Schedule } from "./schedule.ts";
 import { type Pool, Share } from "./share.ts";
 import type { Subscription } from "./subscriptions.ts";
@@ -60,12 +65,13 @@ export class Dispatcher {
   readonly #context: SenderContext;
   readonly #account: Account = { owner: "", bytes: 0, hasGivenWay: false, wake: () => this.dispatch() };
   readonly #rounds: Share;
+  readonly #pulls: Pulls;
   readonly #workers = new Map<number, GroupWorker>();
   readonly #schedule = new Schedule<GroupWorker>();
   /** The workers that were found to have only suspects, while those may not be sent. */
   readonly #parked = new Set<GroupWorker>();
   #subscription: Subscription;
-  /** Undefined if the node lacks the key. */
+  /** Undefined with `pull`, or if the node lacks the key. */
   #route: Route | undefined;
   #timer: { readonly atMs: number; readonly timer: Timer } | undefined;
   /** The open records of all groups, and those that running rounds may open. */
@@ -75,10 +81,11 @@ export class Dispatcher {
   #inFlight = 0;
   #isProbing = false;
 
-  constructor(context: SenderContext, rounds: Pool, subscription: Subscription) {
+  constructor(context: SenderContext, rounds: Pool, receives: Receives, subscription: Subscription) {
     this.#context = context;
     this.courier = new Courier(context);
     this.#rounds = new Share(rounds);
+    this.#pulls = new Pulls(context.clock, receives);
     this.#subscription = subscription;
     this.use(subscription);
   }
@@ -100,6 +107,15 @@ export class Dispatcher {
     return this.#inFlight;
   }
 
+  get waitingCalls(): number {
+    return this.#pulls.waiting;
+  }
+
+  /** The cluster that a webhook comes from may still call its endpoint. */
+  get isPausedByRestore(): boolean {
+    return !this.#subscription.pull && this.#subscription.clusterId !== this.#context.clusterId;
+  }
+
   /** Whether no delivery or round is running, and no outcome waits to be stored. */
   get isIdle(): boolean {
     return this.#inFlight + this.#rounds.used === 0 && this.#schedule.isStored;
@@ -108,7 +124,7 @@ export class Dispatcher {
   /** Takes over new settings. Like the next methods, it starts nothing before `dispatch`. */
   use(subscription: Subscription): void {
     const { access } = this.#context;
-    const endpoint = access && openEndpoint(access.keys, subscription);
+    const endpoint = subscription.pull ? undefined : access && openEndpoint(access.keys, subscription);
     this.#subscription = subscription;
     this.#account.owner = holderOf(subscription.owner);
     this.#route = access && endpoint && { subscription, endpoint, outbound: access.outbound };
@@ -155,6 +171,55 @@ export class Dispatcher {
     for (const worker of this.#workers.values()) this.remove(worker);
     this.#context.memory.stopWaiting(this.#account);
     this.#timer?.timer.cancel();
+    this.#pulls.stop();
+  }
+
+  /**
+   * Waits for a lease, on behalf of a ReceiveRecords call. `cancel` ends the wait, or undoes its lease. Unlike
+   * `undoReceive`, it doesn't affect a retry of the call.
+   * @throws {TailraceError} `limit`
+   */
+  receive(pull: Pull): { readonly pulled: Promise<Pulled>; readonly cancel: () => void } {
+    const pulled = this.#pulls.add(pull);
+    this.dispatch();
+    const cancel = () => {
+      this.#pulls.end(pull, "nothing");
+      pulled.then((outcome) => this.#undo(leaseOf(outcome))).catch(this.#context.failed);
+    };
+    return { pulled, cancel };
+  }
+
+  /** Ends a ReceiveRecords call, and undoes its delivery. Idempotent. */
+  undoReceive(key: string): Promise<void> {
+    return this.#undo(this.#pulls.undo(key));
+  }
+
+  async #undo(lease: PulledLease | undefined): Promise<void> {
+    if (lease === undefined) return;
+    const offsetsOf = ({ open }: StoredConsumerGroup) => open.map(({ offset }) => offset);
+    await this.changeLease(lease.streamId, (group) => undoDelivery(group, lease.leaseId, offsetsOf(group)));
+  }
+
+  /**
+   * Stores a client's outcome without a round, which would wait for the stream.
+   * @returns The offsets that the lease no longer holds. Undefined if the subscription has no group in the stream.
+   */
+  async changeLease(
+    streamId: number,
+    change: (group: StoredConsumerGroup) => LeaseUpdate,
+  ): Promise<readonly number[] | undefined> {
+    const worker = this.#workers.get(streamId);
+    if (worker === undefined) return undefined;
+    let update: LeaseUpdate | undefined;
+    try {
+      update = await this.#context.groups.update(this.#context.log, worker.name, change);
+      return update?.lost;
+    } finally {
+      const open = worker.progress?.open ?? 0;
+      worker.follow(update?.group, this.#subscription);
+      if (this.#has(worker)) this.#open += (worker.progress?.open ?? 0) - open;
+      this.#wake(worker);
+    }
   }
 
   /** Starts the rounds that are possible now. */
@@ -173,16 +238,21 @@ export class Dispatcher {
       }
       this.#parked.clear();
     }
+    const { pull } = this.#subscription;
+    const isWanted = (worker: GroupWorker) => !(pull && worker.isReplay) || this.#pulls.next(worker) !== undefined;
     while (this.#rounds.room > 0) {
-      const next = this.#freeRequests > 0 ? schedule.nextLeasing(this.#open < subscriptionOpenMax) : undefined;
+      const next =
+        this.#freeRequests > 0 ? schedule.nextLeasing(this.#open < subscriptionOpenMax, isWanted) : undefined;
       const claim = next && memory.claim(this.#account, memoryOf(Math.max(next.lackedBytes, roundMinBytes), 1));
       const worker = claim === undefined ? schedule.takeStoring() : next;
       // A stream keeps its place in line during a round without a lease.
-      if (next === undefined && (schedule.waiting === 0 || this.#freeRequests === 0)) memory.stopWaiting(this.#account);
+      if (next === undefined && (pull || schedule.waiting === 0 || this.#freeRequests === 0))
+        memory.stopWaiting(this.#account);
       if (worker === undefined) break;
       if (claim !== undefined) schedule.remove(worker);
       void this.#round(worker, claim);
     }
+    this.#pulls.endOverdue();
     const { probeAtMs = 0, repeatAtMs = 0 } = this.courier.throttle.outage ?? {};
     const pauseEndMs = probeAtMs > nowMs ? probeAtMs : repeatAtMs;
     this.#wakeAt(pauseEndMs > nowMs ? Math.min(schedule.nextMs, pauseEndMs) : schedule.nextMs, nowMs);
@@ -195,6 +265,7 @@ export class Dispatcher {
   /** How many more requests may start now. */
   get #freeRequests(): number {
     if (!this.#maySend) return 0;
+    if (this.#subscription.pull) return this.#pulls.free;
     const { outage, requestLimit } = this.courier.throttle;
     const concurrency = Math.min(this.#subscription.concurrency, requestLimit);
     const free = Math.max(concurrency - this.#requests, 0);
@@ -203,9 +274,9 @@ export class Dispatcher {
   }
 
   get #maySend(): boolean {
-    const { pauseReason, clusterId } = this.#subscription;
-    const isPaused = pauseReason !== "" || clusterId !== this.#context.clusterId || this.courier.isGone;
-    return !isPaused && this.#route !== undefined && this.#context.maySend();
+    const { pauseReason, pull } = this.#subscription;
+    const isPaused = pauseReason !== "" || this.isPausedByRestore || this.courier.isGone;
+    return !isPaused && (pull || this.#route !== undefined) && this.#context.maySend();
   }
 
   /** Never rejects. @param claim Undefined for a round without a lease. */
@@ -215,11 +286,13 @@ export class Dispatcher {
     const subscription = this.#subscription;
     const { throttle } = this.courier;
     const isProbe = isLeasing && throttle.outage !== undefined;
+    const pull = isLeasing ? this.#pulls.take(worker) : undefined;
     /** The streams that are waiting divide the free requests. */
     const partOf = (free: number) =>
-      isProbe || subscription.ordersStream ? 1 : Math.ceil(free / (this.#schedule.waiting + 1));
-    const wantedRecords = isLeasing ? partOf(this.#freeRequests) * subscription.batch : 0;
-    const maxBytes = Math.min(Math.floor((memory.claimsMaxBytes * roundMemoryFraction) / memoryPerByte), roundMaxBytes);
+      isProbe || subscription.ordersStream || subscription.pull ? 1 : Math.ceil(free / (this.#schedule.waiting + 1));
+    const wantedRecords = pull?.maxRecords ?? (isLeasing ? partOf(this.#freeRequests) * subscription.batch : 0);
+    const affordableBytes = Math.floor((memory.claimsMaxBytes * roundMemoryFraction) / memoryPerByte);
+    const maxBytes = Math.min(affordableBytes, roundMaxBytes, pull?.maxBytes ?? roundMaxBytes);
     // A round holds one request while it reads, and takes the others only for its lease.
     const held = { requests: Number(isLeasing), open: worker.progress?.open ?? 0 };
     const hold = (sign: 1 | -1) => {
@@ -240,6 +313,7 @@ export class Dispatcher {
       return { requests: held.requests, openMax };
     };
     const authorize = async () => {
+      if (subscription.pull) return;
       await this.#context.owners.confirm();
       const denial = denialOf(this.#context.owners, this.#subscription, worker.name.stream);
       if (denial !== undefined) throw new TailraceError("denied", denial);
@@ -250,6 +324,7 @@ export class Dispatcher {
     let reservedBytes = 0;
     const deliveries = await worker.round({
       subscription,
+      pull,
       wantedRecords,
       maxBytes,
       isProbe,
@@ -277,21 +352,31 @@ export class Dispatcher {
         this.superseded.delete(worker.streamId);
         groups.delete(log, superseded.name).catch(failed);
       }
-      if (isLeasing) for (const delivery of deliveries) this.#deliver(worker, delivery, isProbe, claim);
+      for (const delivery of deliveries) {
+        if (pull !== undefined && !delivery.isDead) this.#respond(pull, worker, delivery);
+        else if (isLeasing) this.#deliver(worker, delivery, isProbe, claim);
+      }
       this.#update(worker);
     }
+    if (pull !== undefined) this.#pulls.giveBack(pull);
     if (isLeasing) memory.release(claim);
     this.dispatch();
+  }
+
+  #respond(pull: Pull, worker: GroupWorker, delivery: Delivery): void {
+    const isDelivered = this.#maySend && this.#pulls.end(pull, { stream: worker.name, delivery });
+    if (!isDelivered) worker.settle(delivery, { kind: "undone" });
   }
 
   /** Starts a delivery with a part of its round's memory. */
   #deliver(worker: GroupWorker, delivery: Delivery, isProbe: boolean, claim: Claim): void {
     const { courier } = this;
-    const route = this.#route;
+    const subscription = this.#subscription;
     // Anything may have changed while the lease was committed.
     const isAllowed =
-      this.#maySend && denialOf(this.#context.owners, this.#subscription, worker.name.stream) === undefined;
-    if (route === undefined || !isAllowed || (courier.throttle.outage !== undefined && !isProbe)) {
+      this.#maySend &&
+      (subscription.pull || denialOf(this.#context.owners, subscription, worker.name.stream) === undefined);
+    if (!isAllowed || (courier.throttle.outage !== undefined && !isProbe)) {
       if (!delivery.isDead) worker.settle(delivery, { kind: "undone" });
       return;
     }
@@ -299,8 +384,8 @@ export class Dispatcher {
     const { isDead } = delivery;
     try {
       const { bytes, ended, cancel } = isDead
-        ? courier.move(route.subscription, worker, delivery)
-        : courier.send(route, worker, delivery, isProbe);
+        ? courier.move(subscription, worker, delivery)
+        : courier.send(present(this.#route, "a webhook that may send has a route"), worker, delivery, isProbe);
       const own = memory.split(claim, isDead ? bytes : bytes + requestBytes, cancel);
       void this.#finish(worker, ended, own, { isDead, isProbe });
     } catch (error) {

@@ -12,10 +12,11 @@ import { errorMessageOf } from "../base/thrown.ts";
 import { groupOpenMax, hasFailed, rescanOffset, skippedOf } from "../consumer/backlogs.ts";
 import { leasedPatienceMs, readLeased, readWindow, type StoredRecord, type Window } from "../consumer/group-reads.ts";
 import type { ConsumerGroupName, Granted } from "../consumer/groups.ts";
+import { needsOwnLease } from "../consumer/leases.ts";
 import type { CloseReason } from "../model/close-reason.ts";
 import { TailraceError } from "../model/errors.ts";
 import { holderOf } from "../model/holder.ts";
-import type { StoredConsumerGroup } from "../wire/consumer-group.ts";
+import type { OpenRecord, StoredConsumerGroup } from "../wire/consumer-group.ts";
 import { Batches, type BatchRules, busyUntilMs } from "./batches.ts";
 import { type Close, closeRecord, closeTimeMicros, closeWindow } from "./closes.ts";
 import type { Scheduled } from "./schedule.ts";
@@ -37,6 +38,8 @@ const roundRetryMaxMs = 30_000;
 const reportedFailures = 3;
 /** A stream that can't lease stores a new end, or counts a trim, after this delay. */
 const noteChangeMs = 1_000;
+/** After this many failures a record is sent alone, so that one bad record doesn't take its batch with it. */
+const sharedFailuresMax = 2;
 const never = Number.POSITIVE_INFINITY;
 
 /** The records of one request, or those to move to the dead-letter stream. */
@@ -51,6 +54,8 @@ export interface Delivery {
     readonly error: string | undefined;
   }[];
   readonly isDead: boolean;
+  /** The only record may have crashed a worker. Valid only for a round with `pull`. */
+  readonly isAlone: boolean;
   /** Set if the only record stands for the close of the stream. */
   readonly close: Close | undefined;
 }
@@ -68,8 +73,17 @@ export interface Allowance {
   readonly openMax: number;
 }
 
+/** The limits of a ReceiveRecords call. */
+export interface PullRequest {
+  readonly maxRecords: number;
+  readonly maxBytes: number;
+  readonly leaseMs: number;
+}
+
 export interface Round {
   readonly subscription: Subscription;
+  /** The call that the round leases for. Undefined for a webhook. */
+  readonly pull: PullRequest | undefined;
   /** How many records the round may get to send. With 0, it only stores outcomes and learns the group's state. */
   readonly wantedRecords: number;
   /** Limit on the stored bytes that the round reads, and on those that it leases. */
@@ -301,6 +315,20 @@ export class GroupWorker implements Scheduled {
     else same.offsets.push(...offsets);
   }
 
+  /** Follows a change that a worker's call has stored. @param group Undefined if the outcome is unknown. */
+  follow(group: StoredConsumerGroup | undefined, subscription: Subscription): void {
+    // A running round may yet learn an earlier state. An empty list of outcomes causes another one.
+    if (group === undefined || this.isInRound) {
+      this.#outcomes ??= [];
+      return;
+    }
+    this.#learnOpen(group, subscription);
+    // Only a lease can tell which of the records that were set aside are free now.
+    const hasOthers = group.delayed + group.backlogs.length > 0;
+    this.#dueAtMs = hasOthers ? 0 : Math.min(...group.open.map(({ dueMs }) => dueMs));
+    if (this.#setback?.error === undefined) this.#setback = undefined;
+  }
+
   /** Ends the backoff of all failed records. */
   retryRecords(): void {
     this.#endsDelays = this.hasOpenRecords;
@@ -522,19 +550,23 @@ export class GroupWorker implements Scheduled {
     { facts }: Window,
     { requests, openMax }: Allowance,
   ): Promise<{ readonly granted: Granted; readonly offsets: readonly (readonly number[])[] }> {
-    const { subscription, maxBytes, isProbe, skipsSuspects, throttle } = round;
+    const { subscription, pull, maxBytes, isProbe, skipsSuspects, throttle } = round;
     const { groups, log, owners, useFeature } = this.#context;
     const startOffset = isProbe && !subscription.ordersStream ? this.#probeOffset : 0;
-    const rules: BatchRules = {
+    const lastDelivery = subscription.deadLetterStream === "" ? never : subscription.deliveriesMax;
+    // An endpoint fails a whole request, whereas a worker reports on each record.
+    const needsOwnRequest = ({ offset, deliveries: failures }: OpenRecord) =>
+      failures >= sharedFailuresMax ||
+      failures + 1 >= lastDelivery ||
+      throttle.suspect(this.streamId, offset)?.isAlone === true;
+    const rules: Omit<BatchRules, "isAlone"> = {
       reserve: (bytes, batches, isFirst) => this.#reserve(round, bytes, batches, isFirst),
       requests,
       maxBytes,
-      batchMaxRecords: throttle.outage?.splitsBatches ? 1 : subscription.batch,
-      lastDelivery: subscription.deadLetterStream === "" ? never : subscription.deliveriesMax,
+      batchMaxRecords: pull?.maxRecords ?? (throttle.outage?.splitsBatches ? 1 : subscription.batch),
       isInOrder: subscription.ordersStream,
       isPassedOver: (offset) =>
         skipsSuspects ? throttle.suspect(this.streamId, offset) !== undefined : offset < startOffset,
-      isAlone: (offset) => throttle.suspect(this.streamId, offset)?.isAlone === true,
     };
     let offsets: readonly (readonly number[])[] = [];
     const name = { ...this.name, owner: owners.clientOf(subscription.owner) };
@@ -542,12 +574,13 @@ export class GroupWorker implements Scheduled {
       maxRecords: groupOpenMax,
       maxBytes: Number.POSITIVE_INFINITY,
       openMax,
-      leaseMs: subscription.timeoutMs + leaseMarginMs,
+      leaseMs: pull?.leaseMs ?? subscription.timeoutMs + leaseMarginMs,
       mustExist: true,
       endOffset: this.#endWithClose,
       useFeature,
       select: (group) => {
-        const batches = new Batches(rules, group);
+        const isAlone = pull ? (record: OpenRecord) => needsOwnLease(group, record) : needsOwnRequest;
+        const batches = new Batches({ ...rules, isAlone }, group);
         offsets = batches.offsets;
         return batches;
       },
@@ -579,10 +612,14 @@ export class GroupWorker implements Scheduled {
     };
   }
 
-  #learnLease({ group, records, dueMs }: Granted, { ordersStream }: Subscription): void {
-    this.#learn(group);
+  #learnLease({ group, records, dueMs }: Granted, subscription: Subscription): void {
+    this.#learnOpen(group, subscription);
     // A record of this lease may never get an outcome.
     this.#dueAtMs = Math.min(group.written.ms + (dueMs ?? never), ...records.map((record) => record.dueMs));
+  }
+
+  #learnOpen(group: StoredConsumerGroup, { ordersStream }: Subscription): void {
+    this.#learn(group);
     this.#busyUntilMs = ordersStream ? busyUntilMs(group) : 0;
     const released = group.open.filter(({ deliveries, unreleased }) => deliveries > 0 && unreleased === 0);
     this.retryAtMs = Math.min(...released.map((record) => record.dueMs));
@@ -590,7 +627,7 @@ export class GroupWorker implements Scheduled {
 
   /** Reads the leased records. The delivery of those that can't be read is undone. */
   async #load(stream: PushedStream, round: Round, { granted, batches, records }: Lease): Promise<Delivery[]> {
-    const { group, records: leased, dead } = granted;
+    const { group, records: leased, dead, isAlone } = granted;
     const leaseId = group.lastLeaseId;
     const close = leased[0]?.offset === this.closeOffset ? this.#close : undefined;
     if (close !== undefined) records.set(close.endOffset, closeRecord(close));
@@ -624,7 +661,7 @@ export class GroupWorker implements Scheduled {
           leaseEndMs = record.dueMs;
           return { offset, deliveries: record.deliveries, stored, error: record.error };
         });
-        return found.length === 0 ? [] : { leaseId, leaseEndMs, records: found, isDead, close };
+        return found.length === 0 ? [] : { leaseId, leaseEndMs, records: found, isDead, isAlone, close };
       }),
     );
   }

@@ -14,12 +14,19 @@ export interface Owners {
   whyNot(owner: TokenCreator, operation: "read" | "append", stream: string): ErrorWords | undefined;
 }
 
-/** Why a subscription may not deliver a stream, or all streams of a pattern. Undefined if it may. */
+/**
+ * Why a subscription may not deliver a stream, or all streams of a pattern. Undefined if it may. With `pull`, that
+ * applies only to moving dead letters, because workers use their own permissions.
+ */
 export function denialOf(
   owners: Owners,
-  { owner, deadLetterStream }: StoredSubscription,
+  { owner, deadLetterStream, pull }: StoredSubscription,
   stream: string,
 ): ErrorWords | undefined {
+  if (pull && deadLetterStream === "") return undefined;
   const ofSource = owners.whyNot(owner, "read", stream);
-  return ofSource ?? (deadLetterStream === "" ? undefined : owners.whyNot(owner, "append", deadLetterStream));
+  const denial = ofSource ?? (deadLetterStream === "" ? undefined : owners.whyNot(owner, "append", deadLetterStream));
+  if (denial === undefined || !pull) return denial;
+  const todo = "Allow it in the access policy, or change the owner with: tailrace subscriptions set NAME --take-over";
+  return { ...denial, todo };
 }

@@ -87,11 +87,6 @@ export class Push {
     return this.#lastMicros;
   }
 
-  /** Whether the cluster may have subscriptions, as far as this node knows. */
-  get isUsed(): boolean {
-    return this.#host?.local.catalogue.uses("push") ?? false;
-  }
-
   start(host: PushHost): void {
     this.#host = host;
     this.#timer = every(this.#options.clock, tickMs, () => this.#tick(), { startsNow: true });
@@ -109,14 +104,19 @@ export class Push {
     return this.#notices;
   }
 
-  /** Resolves with a sender that knows all earlier changes. @throws {NotLeaderError} */
-  async sender(): Promise<Sender> {
+  /**
+   * Resolves with a sender that knows all earlier changes.
+   * @param options.confirms If false, the node may have been deposed without knowing it.
+   * @throws {NotLeaderError}
+   */
+  async sender({ confirms = true } = {}): Promise<Sender> {
     const log = this.#log;
-    await log?.confirm();
+    if (confirms || this.#term === undefined) await log?.confirm();
     const term = log && this.#enter(log);
     if (term === undefined) throw new NotLeaderError(log?.id ?? 0, null);
     await term.started;
-    return term.sender;
+    // A sender that was stopped during its start has no subscriptions.
+    return this.#term === term ? term.sender : await this.sender();
   }
 
   /** Runs `rewindStored`, and replaces the sender, which has the lost positions in memory. */
@@ -152,7 +152,7 @@ export class Push {
 
   #tick(): void {
     this.#notices = undefined;
-    const log = this.isUsed ? this.#log : undefined;
+    const log = this.#host?.local.catalogue.uses("push") ? this.#log : undefined;
     // A sole voter elects itself only on demand.
     if (log !== undefined && log.log.stored.nodes.length <= 1) log.log.replica?.requestLeader();
     if (log !== undefined) this.#enter(log)?.sender.tick();

@@ -58,11 +58,15 @@ export class Schedule<T extends Scheduled> {
     return this.#deadlines.takeDue(nowMs);
   }
 
-  /** The next stream to lease. @param hasRoom Whether the subscription may open more records. */
-  nextLeasing(hasRoom: boolean): T | undefined {
+  /**
+   * The next stream to lease.
+   * @param hasRoom Whether the subscription may open more records.
+   * @param isWanted Other streams keep their place.
+   */
+  nextLeasing(hasRoom: boolean, isWanted: (stream: T) => boolean): T | undefined {
     for (const queue of hasRoom ? [this.#crowded, this.#leasing] : [this.#leasing]) {
       for (const stream of queue) {
-        if (stream.isInRound) continue;
+        if (stream.isInRound || !isWanted(stream)) continue;
         if (hasRoom || stream.hasOpenRecords) return stream;
         this.#leasing.delete(stream);
         this.#crowded.add(stream);

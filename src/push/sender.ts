@@ -14,6 +14,7 @@ import type { Counters } from "./courier.ts";
 import { DeletedStreams } from "./deleted-streams.ts";
 import { Dispatcher } from "./dispatcher.ts";
 import { GroupWorker, pendingOffsetOf } from "./group-worker.ts";
+import { newReceives } from "./pulls.ts";
 import type { Pool } from "./share.ts";
 import { pausedByEndpoint, statusOf } from "./status.ts";
 import type { ChangeOptions, Subscription, SubscriptionChange, Subscriptions } from "./subscriptions.ts";
@@ -35,6 +36,7 @@ export class Sender {
   readonly #context: SenderContext;
   readonly #subscriptions: Subscriptions;
   readonly #rounds: Pool = { limit: roundsMax, used: 0 };
+  readonly #receives = newReceives();
   /** By the name of the subscription. */
   readonly #dispatchers = new Map<string, Dispatcher>();
   /** The ids of the subscriptions that are older than this sender. */
@@ -101,6 +103,10 @@ export class Sender {
 
   find(name: string): Subscription | undefined {
     return this.#dispatchers.get(name)?.subscription;
+  }
+
+  dispatcher(name: string): Dispatcher | undefined {
+    return this.#dispatchers.get(name);
   }
 
   report(name: string): SubscriptionReport | undefined {
@@ -216,7 +222,7 @@ export class Sender {
   }
 
   #add(subscription: Subscription): Dispatcher {
-    const dispatcher = new Dispatcher(this.#context, this.#rounds, subscription);
+    const dispatcher = new Dispatcher(this.#context, this.#rounds, this.#receives, subscription);
     this.#dispatchers.set(subscription.name, dispatcher);
     return dispatcher;
   }

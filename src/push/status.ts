@@ -37,6 +37,8 @@ export function statusOf(dispatcher: Dispatcher, context: SenderContext): Subscr
   return create(SubscriptionSchema, {
     name: subscription.name,
     streams: subscription.streams,
+    pull: subscription.pull,
+    waitingCalls: dispatcher.waitingCalls,
     origin: subscription.origin,
     headerNames: [...subscription.headerNames],
     batch: subscription.batch,
@@ -122,7 +124,7 @@ function stateOf(
   const { subscription, courier } = dispatcher;
   const paused = (reason: string) => ({ state: SubscriptionState.PAUSED, reason });
   if (subscription.pauseReason !== "") return paused(subscription.pauseReason);
-  if (subscription.clusterId !== context.clusterId) return paused(pausedByRestore);
+  if (dispatcher.isPausedByRestore) return paused(pausedByRestore);
   if (courier.isGone) return paused(pausedByEndpoint);
   const obstacle = whyBlocked(dispatcher, totals, context);
   if (obstacle !== undefined) return { state: SubscriptionState.BLOCKED, ...obstacle };
@@ -139,10 +141,12 @@ function stateOf(
 function whyBlocked(dispatcher: Dispatcher, totals: Totals, context: SenderContext): Obstacle | undefined {
   const { subscription, courier } = dispatcher;
   const { access, owners, nodeId } = context;
+  const ofStreams = totals.failure ?? (totals.lag > 0 ? courier.moveFailure : undefined);
+  if (subscription.pull) return ofStreams;
   const sender = `The sending node "${nodeId}"`;
   if (access === undefined) return { reason: `${sender} has no push key. Start all nodes with --push-key` };
   if (!dispatcher.hasKey) return { reason: `${sender} lacks the push key that has sealed its secrets. ${keyLostHint}` };
   const denial = denialOf(owners, subscription, subscription.streams);
   if (denial !== undefined) return { reason: `${denial.what}: ${denial.why}. ${denial.todo}` };
-  return totals.failure ?? (totals.lag > 0 ? courier.moveFailure : undefined);
+  return ofStreams;
 }

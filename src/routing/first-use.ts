@@ -54,6 +54,7 @@ const rows: Partial<Record<StoredFeature, FeatureRow>> = {
   view: { words: ' with the operation "view"' },
   close_reasons: { words: " with a reason" },
   push_counts: { words: " with count_unavailable" },
+  pull: { words: " for workers" },
   user_rules: { words: " with this kind of permission" },
   [archiveFeature]: {
     beforeEachUse: ({ archive, id, action }) => requireArchive(archive, id, action),

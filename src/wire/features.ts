@@ -33,6 +33,7 @@ const catalogueContents = ["policy", "tokens"] as const;
  * - `push`: it would send nothing for subscriptions, deliver delayed records early, and drop those that were set aside.
  * - `push_closes`: it would send a subscription's records instead of its closes.
  * - `push_counts`: it would ignore and drop a subscription's `count_unavailable`.
+ * - `pull`: it would take a subscription for workers for a webhook without an endpoint, and drop its `pull`.
  * - `many_streams`: it would find no streams in a compact checkpoint, and would keep waking dormant groups.
  * - `quotas`: it would drop the quotas at its next checkpoint, and enforce none.
  * - `stream_quotas`: it would misread a quota that ends with `{name}`, and let streams share its limits.
@@ -55,6 +56,7 @@ const namedFeatures = [
   "close_reasons",
   "branches",
   "stream_quotas",
+  "pull",
 ] as const;
 
 /**
@@ -111,7 +113,7 @@ const levels = new Map<Level, readonly string[]>([
     ],
   ],
   [secondLevel, ["branches", "stream_quotas"]],
-  [currentLevel, ["uptime"]],
+  [currentLevel, ["uptime", "pull"]],
 ]);
 /** Oldest first. A catalogue lists a level only after all earlier ones. */
 export const supportedLevels = [...levels.keys()];

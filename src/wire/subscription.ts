@@ -11,7 +11,9 @@ export interface StoredSubscription {
   readonly id: number;
   /** Counts the replays. The groups of earlier generations are void. */
   readonly generation: number;
-  /** In any other cluster, such as a restored one, the subscription is paused. */
+  /** Whether workers pull the records. The subscription then has no endpoint, batch or concurrency. */
+  readonly pull: boolean;
+  /** In any other cluster, such as a restored one, a webhook is paused. */
   readonly clusterId: string;
   /** A pattern of stream names. */
   readonly streams: string;
@@ -73,6 +75,7 @@ export function decodeSubscription(value: Uint8Array): StoredSubscription {
   return {
     id: toPosition(message.id, "id"),
     generation: message.generation,
+    pull: message.pull,
     clusterId: message.clusterId,
     streams: message.streams,
     fromMicros: toPosition(message.fromUs, "from_us"),

@@ -68,6 +68,7 @@ function isFinalized({ cluster }: Overview): boolean | undefined {
 
 const blockerWords = new Map<string, string>([
   ...supportedLevels.map((level) => [level, "the cluster was founded or finalized by a later version"] as const),
+  ["pull", "a subscription for workers was set"],
   ["branches", "a stream was repaired, restored or recovered"],
   ["stream_quotas", "a quota for each stream was set"],
   ["policy", "an access policy was set"],

@@ -8,26 +8,28 @@ const fromHelp = "now, earliest, a time (2026-05-01T12:00:00Z), or an age (10m)"
 
 export function addPush(program: Command): void {
   const push = subcommand(program, "push", {
-    summary: "deliver records to HTTP endpoints",
+    summary: "deliver records to HTTP endpoints or to workers",
     description: `
       Manages subscriptions. A subscription sends the records of one stream, or of all streams under a prefix, to a URL.
       Each record arrives at least once, in a request that is signed as Standard Webhooks specifies.
 
-      The nodes need --push-key. To try it on this machine, start them with tailrace dev --push.`,
+      The nodes need --push-key. To try it on this machine, start them with tailrace dev --push.
+
+      A subscription with --pull has no URL, and needs no key: workers share the streams under its prefix.`,
     examples: [
       "tailrace push set billing 'orders/*' https://example.com/hook",
       "tailrace push ls",
       "tailrace push replay billing --from 2h",
       "tailrace push rm billing",
     ],
-  });
+  }).alias("subscriptions");
   addSet(push);
 
   clientCommand(push, "ls", {
     summary: "list subscriptions with their state and lag",
     description: `
-      Lists the subscriptions that you may read. The lag is the number of records that the endpoint has yet to
-      acknowledge. The last error stays after the endpoint has recovered.`,
+      Lists the subscriptions that you may read. The lag is the number of records that the endpoint or the
+      workers have yet to acknowledge. The last error stays after a recovery.`,
     examples: [`tailrace push ls --json | jq 'select(.state != "active")'`],
   })
     .option("--json", "print one JSON object for each subscription")
@@ -100,6 +102,7 @@ function addSet(push: Command): void {
       The signing secret of a new subscription is printed once. Nothing else goes to standard output.`,
     examples: [
       "tailrace push set billing 'orders/*' https://example.com/hook > billing.secret",
+      "tailrace push set billing 'orders/*' --pull --order stream --from earliest",
       "tailrace push set billing --batch 100 --dead-letters failed/billing",
       "tailrace push set billing https://example.com/v2/hook --header-file headers.txt",
     ],
@@ -109,6 +112,17 @@ function addSet(push: Command): void {
     .argument("[url]", "where to send the records")
     // The action explains surplus arguments. Commander's message wouldn't mention the shell.
     .allowExcessArguments()
+    .addOption(
+      new Option("--pull", "workers pull the records, so there is no URL; can't be changed").conflicts([
+        "batch",
+        "concurrency",
+        "header",
+        "headerFile",
+        "countUnavailable",
+        "secret",
+        "secretFile",
+      ]),
+    )
     .option("--from <time>", `where a new subscription starts: ${fromHelp} (default: now)`)
     .addOption(
       new Option(
@@ -120,7 +134,7 @@ function addSet(push: Command): void {
     .option("--concurrency <number>", "maximum requests in flight (default: 16)", countUpTo(256))
     .option(
       "--timeout <time>",
-      "time that the endpoint has to respond (default: 30s)",
+      "time that the endpoint has to respond, or the workers' default lease (default: 30s)",
       durationBetween(1_000, 900_000, "1s to 15m"),
     )
     .addOption(

@@ -24,12 +24,12 @@ const uncountedHint =
 export function subscriptionsTable(subscriptions: readonly Subscription[]): string {
   const head = ["NAME", "STREAMS", "ENDPOINT", "STATE", "LAG", "DELETED", "NEXT ATTEMPT", "LAST ERROR"];
   const rows = subscriptions.map((subscription) => {
-    const { name, streams, origin, state, lag, nextAttempt, lastError } = subscription;
+    const { name, streams, state, lag, nextAttempt, lastError } = subscription;
     const error = lastError === undefined ? "-" : `${shortTime(lastError.time)} ${lastError.message}`;
     return [
       name,
       streams,
-      origin,
+      recipientOf(subscription),
       nameIn(SubscriptionState, state),
       `${lag}`,
       deletedText(subscription),
@@ -43,31 +43,37 @@ export function subscriptionsTable(subscriptions: readonly Subscription[]): stri
   return [columns([head, ...rows]), ...(reasons.length === 0 ? [] : ["", ...reasons])].join("\n");
 }
 
+export function recipientOf({ pull, origin }: Subscription): string {
+  return pull ? "workers" : origin;
+}
+
 export function subscriptionText(subscription: Subscription): string {
   const { reason, lastError, from, previousSecretUntil, deliveriesMax } = subscription;
   const deadLetters = subscription.deadLetterStreamHidden ? "(hidden)" : subscription.deadLetterStream;
+  const ofWebhook = (...rows: string[][]) => (subscription.pull ? [] : rows);
   return columns([
     ["name", subscription.name],
     ["streams", subscription.streams],
-    ["endpoint", subscription.origin],
+    ["endpoint", recipientOf(subscription)],
     ["state", nameIn(SubscriptionState, subscription.state)],
     ...(reason === "" ? [] : [["reason", reason]]),
     ["lag", `${subscription.lag}`],
     ["retrying", `${subscription.retrying}`],
     ["delayed", `${subscription.delayed}`],
     ["deleted unsent", deletedText(subscription)],
-    ["requests in flight", `${subscription.inFlight}`],
+    subscription.pull
+      ? ["waiting calls", `${subscription.waitingCalls}`]
+      : ["requests in flight", `${subscription.inFlight}`],
     ["last success", shortTime(subscription.lastSuccess)],
     ["last error", lastError === undefined ? "-" : failureText(lastError)],
     ...(mayRetryForever(subscription) ? [["hint", uncountedHint]] : []),
     ["next attempt", shortTime(subscription.nextAttempt)],
     ["from", from === undefined ? "earliest" : shortTime(from)],
     ["events", pushEventsName(subscription.events) ?? "records"],
-    ["batch", `${subscription.batch}`],
-    ["concurrency", `${subscription.concurrency}`],
+    ...ofWebhook(["batch", `${subscription.batch}`], ["concurrency", `${subscription.concurrency}`]),
     ["timeout", formatDuration(subscription.timeoutMs)],
     ["order", nameIn(PushOrder, subscription.order)],
-    ["headers", subscription.headerNames.join(", ") || "-"],
+    ...ofWebhook(["headers", subscription.headerNames.join(", ") || "-"]),
     ["dead letters", deadLetters === "" ? "-" : `${deadLetters} after ${deliveriesMax}`],
     ...(subscription.countUnavailable ? [["502, 503, 504", "always count as failed"]] : []),
     ...(previousSecretUntil === undefined ? [] : [["previous secret", `until ${shortTime(previousSecretUntil)}`]]),
@@ -91,6 +97,8 @@ export function subscriptionJson(subscription: Subscription): object {
     name: subscription.name,
     streams: subscription.streams,
     origin: subscription.origin,
+    pull: subscription.pull || undefined,
+    waitingCalls: subscription.pull ? subscription.waitingCalls : undefined,
     state: nameIn(SubscriptionState, subscription.state),
     reason: subscription.reason || undefined,
     lag: toPosition(subscription.lag, "lag"),

@@ -5,6 +5,7 @@
 import * as fs from "node:fs";
 import { present } from "../../base/assert.ts";
 import { shellWord } from "../../base/shell-word.ts";
+import { toRequestError } from "../../client/common/errors.ts";
 import { type NodeClient, RequestError } from "../../client/index.ts";
 import { PushOrder, type Subscription, SubscriptionState } from "../../wire/gen/tailrace/v1/push_pb.ts";
 import { type PushEventsName, pushEvents } from "../../wire/push-events.ts";
@@ -20,7 +21,7 @@ import { notice } from "../common/notice.ts";
 import { onOneLine } from "../common/one-line.ts";
 import { printResult, printResults } from "../common/output.ts";
 import { type HeaderFlags, headersOf, type SecretFlags, secretOf, targetOf, timeOf } from "./arguments.ts";
-import { subscriptionJson, subscriptionsTable, subscriptionText } from "./printer.ts";
+import { recipientOf, subscriptionJson, subscriptionsTable, subscriptionText } from "./printer.ts";
 
 type PushClient = NodeClient["push"];
 
@@ -35,6 +36,7 @@ interface SetOptions extends ClientOptions, HeaderFlags, SecretFlags {
   readonly deadLetters?: string;
   readonly deliveries?: number;
   readonly countUnavailable?: boolean;
+  readonly pull?: boolean;
   readonly takeOver?: boolean;
 }
 
@@ -44,6 +46,7 @@ interface ReplayOptions extends ClientOptions {
 }
 
 const tooOldForEvents = "the node is too old for --events, and would send records instead. Upgrade all nodes first.";
+const tooOldForPull = "the node is too old for --pull. Upgrade all nodes first.";
 const pageSize = 1_000;
 const orders = { key: PushOrder.KEY, stream: PushOrder.STREAM };
 
@@ -64,11 +67,14 @@ export async function setSubscription([name = "", ...words]: readonly string[], 
   if (options.secretFile === "-" && options.headerFile === "-") {
     throw new CommandError("only one of --secret-file and --header-file can read standard input.", exitCodes.usage);
   }
+  // An older node would ignore the flag, and create a webhook.
+  if (options.pull && target.url !== "") throw new CommandError("--pull takes no URL.", exitCodes.usage);
   const headers = headersOf(options);
   const request = {
     name,
     ...target,
     secret: secretOf(options),
+    pull: options.pull === true,
     takeOver: options.takeOver === true,
     ...(headers === undefined ? {} : { headers: { headers } }),
     // Without a time, the node uses its own clock, which the append times also come from.
@@ -88,9 +94,14 @@ export async function setSubscription([name = "", ...words]: readonly string[], 
   }
   const lostSecret = request.secret === "" ? ` If it was created, get a secret with ${commandFor("rotate", name)}` : "";
   const check = `It may have been set: check with ${commandFor("show", name)}.${lostSecret}`;
-  const response = await change(options, check, (push) => push.setSubscription(request));
+  const response = await change(options, check, (push) =>
+    push.setSubscription(request).catch((error: unknown) => {
+      throw options.pull ? explainedForPull(error) : error;
+    }),
+  );
   const { created, secret, headersDropped } = response;
   const subscription = subscriptionIn(response);
+  if (options.pull && !subscription.pull) throw new CommandError(tooOldForPull);
   // Behind a load balancer, another node may have answered the check.
   if (sendsCloses && subscription.events !== pushEvents[events]) {
     const outcome = created
@@ -104,7 +115,9 @@ export async function setSubscription([name = "", ...words]: readonly string[], 
   if (options.json || secret !== "") await printResult(options, facts, onOneLine(secret));
   if (!options.json) {
     const keep = secret === "" ? "" : " Keep its signing secret, which is shown only once.";
-    notice(`${created ? "created" : "changed"} ${name}: ${subscription.streams} to ${subscription.origin}.${keep}`);
+    notice(
+      `${created ? "created" : "changed"} ${name}: ${subscription.streams} to ${recipientOf(subscription)}.${keep}`,
+    );
   }
   if (countUnavailable && !subscription.countUnavailable) {
     notice("the node is too old for --count-unavailable, and has ignored it. Upgrade the cluster.");
@@ -128,6 +141,16 @@ export async function setSubscription([name = "", ...words]: readonly string[], 
   }
 }
 
+/** An older node ignores `pull`, and asks for a URL or a push key. */
+function explainedForPull(error: unknown): unknown {
+  const failure = toRequestError(error);
+  if (failure.detail?.field === "url") return new CommandError(tooOldForPull);
+  if (failure.reason !== "CLUSTER_REFUSED") return error;
+  return new CommandError(
+    sentences(whatFailed(failure), "--pull needs no push key, but all nodes must be upgraded and up"),
+  );
+}
+
 export async function listSubscriptions(options: ClientOptions): Promise<void> {
   const subscriptions: Subscription[] = [];
   let isEnabled = true;
@@ -138,7 +161,8 @@ export async function listSubscriptions(options: ClientOptions): Promise<void> {
     }
   });
   await printResults(options, subscriptions.map(subscriptionJson), subscriptionsTable(subscriptions));
-  if (!isEnabled) notice("push is off on this node. Start it with --push-key, or try tailrace dev --push.");
+  if (!isEnabled && !subscriptions.some(({ pull }) => pull))
+    notice("push is off on this node. Start it with --push-key, or try tailrace dev --push.");
   else if (subscriptions.length === 0) noticeNoneReadable("subscription");
 }
 

@@ -47,6 +47,7 @@ export function SettingsDialog({ subscription, streams = "", onSecret, onClose }
       {...props}
     />
   );
+  const isPull = subscription?.pull === true;
   const headerNames = subscription?.headerNames.join(", ");
   return (
     <FormDialog
@@ -57,6 +58,7 @@ export function SettingsDialog({ subscription, streams = "", onSecret, onClose }
       onClose={onClose}
     >
       {subscription ? (
+        !isPull &&
         field("url", { hint: `Empty: keep the URL at ${subscription.origin}. Another URL drops the stored headers.` })
       ) : (
         <>
@@ -78,24 +80,36 @@ export function SettingsDialog({ subscription, streams = "", onSecret, onClose }
       <div class="columns">
         {!subscription &&
           field("order", { value: texts.order ?? "key", options: orders, hint: "It can't be changed later." })}
-        {field("timeout", { placeholder: "30s", hint: "How long the endpoint may take to respond." })}
-        {field("batch", { placeholder: "1", hint: "Records in a request." })}
-        {field("concurrency", { placeholder: "16", hint: "Requests in flight." })}
+        {field("timeout", {
+          placeholder: "30s",
+          hint: isPull ? "The default lease." : "How long the endpoint may take to respond.",
+        })}
+        {!isPull && field("batch", { placeholder: "1", hint: "Records in a request." })}
+        {!isPull && field("concurrency", { placeholder: "16", hint: "Requests in flight." })}
         {field("deadLetterStream", {
           placeholder: subscription?.deadLetterStreamHidden ? "hidden" : "none",
           hint: "An existing stream. Without one, records are retried for ever.",
         })}
         {field("deliveriesMax", { placeholder: "30", hint: "Then a record becomes a dead letter." })}
       </div>
-      <Checkbox checked={countUnavailable ?? subscription?.countUnavailable ?? false} onChange={setCountUnavailable}>
-        Count every 502, 503 and 504 as a failure, even in an outage
-      </Checkbox>
-      {!dropsHeaders &&
-        field("headers", {
-          rows: 2,
-          placeholder: "Authorization: Bearer …",
-          hint: headerNames ? `One on each line. They replace ${headerNames}; empty keeps these.` : "One on each line.",
-        })}
+      {!isPull && (
+        <>
+          <Checkbox
+            checked={countUnavailable ?? subscription?.countUnavailable ?? false}
+            onChange={setCountUnavailable}
+          >
+            Count every 502, 503 and 504 as a failure, even in an outage
+          </Checkbox>
+          {!dropsHeaders &&
+            field("headers", {
+              rows: 2,
+              placeholder: "Authorization: Bearer …",
+              hint: headerNames
+                ? `One on each line. They replace ${headerNames}; empty keeps these.`
+                : "One on each line.",
+            })}
+        </>
+      )}
       {headerNames && (
         <Checkbox checked={dropsHeaders} onChange={setDropsHeaders}>
           Remove all headers
@@ -107,7 +121,9 @@ export function SettingsDialog({ subscription, streams = "", onSecret, onClose }
         </Checkbox>
       )}
       <p class="muted">
-        A URL with a new origin or path makes you its owner. It delivers only while its owner may read its streams.
+        {isPull
+          ? "A new dead-letter stream makes you its owner. Dead letters move only while the owner may copy them."
+          : "A URL with a new origin or path makes you its owner. It delivers only while its owner may read its streams."}
       </p>
     </FormDialog>
   );

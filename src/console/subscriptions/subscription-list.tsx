@@ -52,7 +52,7 @@ export function SubscriptionList({ stream }: { readonly stream?: Stream }): VNod
             <PushOff />
           ) : (
             <>
-              {!isEnabled && (
+              {!isEnabled && rows.some(({ subscription }) => !subscription.pull) && (
                 <Notice tone="warning" title="This node has no push key">
                   Start it with the same <code>--push-key</code> as the other nodes.
                 </Notice>
@@ -133,13 +133,13 @@ const columns: readonly Column<Row>[] = [
   {
     title: "Name",
     kind: "main",
-    cell: ({ subscription: { name, streams, origin } }) => (
+    cell: ({ subscription: { name, streams, origin, pull } }) => (
       <>
         <a class="consumers-name" title={name} href={href("subscriptions", name)}>
           {name}
         </a>
         <small class="consumers-stream muted">
-          {streams} → {origin}
+          {streams} → {pull ? "workers" : origin}
         </small>
       </>
     ),

@@ -97,7 +97,7 @@ function Buttons({ subscription, action, dialogs }: ButtonsProps): VNode {
       <Button icon={History} onClick={open(ReplayDialog)}>
         Replay
       </Button>
-      {!isAccessToken && (
+      {!isAccessToken && !subscription.pull && (
         <Button icon={KeyRound} onClick={open(RotateDialog)}>
           Rotate secret
         </Button>
@@ -128,7 +128,9 @@ function Summary({ subscription, history }: Live): VNode {
               <LagLine history={history} />
             </>
           ),
-          "In flight": figure(subscription.inFlight, "requests"),
+          ...(subscription.pull
+            ? { Waiting: figure(subscription.waitingCalls, "calls of workers") }
+            : { "In flight": figure(subscription.inFlight, "requests") }),
           Retrying: figure(subscription.retrying, "records that have failed"),
           Delayed: figure(subscription.delayed, "not due yet"),
           Deleted: figure(
@@ -175,7 +177,7 @@ function DeadLetters({ subscription }: { readonly subscription: Subscription }):
 }
 
 function Settings({ subscription }: { readonly subscription: Subscription }): VNode {
-  const { streams, from, previousSecretUntil } = subscription;
+  const { streams, pull, from, previousSecretUntil } = subscription;
   const streamsHref = streams.endsWith("*")
     ? href("streams", "", { prefix: streams.slice(0, -1) })
     : href("streams", streams);
@@ -183,13 +185,13 @@ function Settings({ subscription }: { readonly subscription: Subscription }): VN
     <Facts
       facts={{
         Streams: <a href={streamsHref}>{streams}</a>,
-        Endpoint: subscription.origin,
-        Headers: subscription.headerNames.join(", ") || "none",
+        Endpoint: pull ? "none: workers pull the records" : subscription.origin,
+        Headers: pull ? undefined : subscription.headerNames.join(", ") || "none",
         Events: pushEventsName(subscription.events) ?? "records",
         Order: subscription.order === PushOrder.STREAM ? "by stream" : "by key",
-        Batch: counted(subscription.batch, "record"),
-        Concurrency: counted(subscription.concurrency, "request"),
-        Timeout: `${subscription.timeoutMs / 1_000} s`,
+        Batch: pull ? undefined : counted(subscription.batch, "record"),
+        Concurrency: pull ? undefined : counted(subscription.concurrency, "request"),
+        [pull ? "Lease" : "Timeout"]: `${subscription.timeoutMs / 1_000} s`,
         "Records from": from ? <Time at={from} /> : "the beginning",
         Owner: subscription.owner,
         Created: <Time at={subscription.created} />,

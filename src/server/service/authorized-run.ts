@@ -73,10 +73,10 @@ function runOnStreams(api: ApiContext, operation: Declared, needs: NeedsOf<"requ
   if (needs.field.includes("."))
     return followEach(api, needs, input, call).then(() => runHere(api, operation, input, call));
   if (operation.method?.methodKind === "bidi_streaming") {
-    const check = (first: unknown) => api.openCalls.follow(call, needs.operation, streamIn(first, needs.field, call));
+    const check = (first: unknown) => api.openCalls.follow(call, needs.operation, streamIn(first, needs, call));
     return runHere(api, operation, checkingFirst(input as AsyncIterable<() => unknown>, check), call);
   }
-  const name = streamIn(input, needs.field, call);
+  const name = streamIn(input, needs, call);
   if (operation.isStream || needs.waits?.(input)) {
     return api.openCalls.follow(call, needs.operation, name).then(() => runGated(api, operation, name, input, call));
   }
@@ -100,9 +100,9 @@ function requireOthers(api: ApiContext, also: NonNullable<NeedsOf<"request">["al
 }
 
 /** The valid name in a field of the request. It becomes the call's stream. */
-function streamIn(request: unknown, field: string, call: Call): string {
+function streamIn(request: unknown, { field, checkName = checkStreamName }: NeedsOf<"request">, call: Call): string {
   const name = (request as Fields)[field] as string;
-  checkStreamName(name, field);
+  checkName(name, field);
   call.stream = name;
   return name;
 }

@@ -62,6 +62,8 @@ export type Needs<I, O> =
       readonly operation: StreamOperation;
       /** Names the stream. For a list, the caller needs the permission for each item. */
       readonly field: TextField<Item<I>>;
+      /** Validates the name. By default it must be that of a stream. A pattern needs the permission on all that it can match. */
+      readonly checkName?: (name: string, field: string) => void;
       /** The action to name in an error, if it differs from the operation. */
       readonly verb?: string;
       /** Further permissions of a unary call, each for the stream that a field names. */

@@ -16,7 +16,7 @@ import { type ForwardedRequest, forwardedUnchanged, type ServedStream } from "..
 import type { Stream } from "../../stream/types.ts";
 import type { Subscription as SubscriptionMessage } from "../../wire/gen/tailrace/v1/push_pb.ts";
 import type { Call } from "./call/call.ts";
-import { type ApiContext, openStreams } from "./context.ts";
+import { type ApiContext, openCluster, openStreams } from "./context.ts";
 
 /** A permission on every stream that the subscription's pattern can match. */
 export interface SubscriptionNeeds {
@@ -117,11 +117,16 @@ export async function runOnSubscription(
   });
 }
 
-/** The stream `_consumers`. Undefined if there never was a subscription: its leader may then be an older node. */
-export async function findSendersLog(api: ApiContext, call: Call): Promise<ServedStream | undefined> {
+/** The stream `_consumers`. Undefined if no subscription has used the feature: its leader may then be an older node. */
+export async function findSendersLog(
+  api: ApiContext,
+  call: Call,
+  feature: "push" | "pull" = "push",
+): Promise<ServedStream | undefined> {
   const streams = openStreams(api);
-  if (!api.push.isUsed) await call.race(streams.caughtUp(call));
-  if (!api.push.isUsed) return undefined;
+  const { features } = openCluster(api);
+  if (!features.isUsed(feature)) await call.race(streams.caughtUp(call));
+  if (!features.isUsed(feature)) return undefined;
   try {
     return await call.race(streams.find(consumersName, undefined, call));
   } catch (error) {
@@ -174,12 +179,12 @@ export function shownTo(
 }
 
 /** Names appear in paths, metrics and logs. */
-function checkSubscriptionName(name: string): void {
+export function checkSubscriptionName(name: string, field = "name"): void {
   if (withoutTokenSecrets(name) !== name)
-    throw invalidField("name", "it is a secret, not a name", "Choose another name");
+    throw invalidField(field, "it is a secret, not a name", "Choose another name");
   if (name.length <= nameMaxLength && /^[a-zA-Z0-9._-]+$/.test(name) && !/^\.\.?$/.test(name)) return;
   const why = name === "" ? "the subscription's name is empty" : "it is not a valid subscription name";
-  throw invalidField("name", why, `Use 1 to ${nameMaxLength} characters from a-z A-Z 0-9 . _ -`);
+  throw invalidField(field, why, `Use 1 to ${nameMaxLength} characters from a-z A-Z 0-9 . _ -`);
 }
 
 function nameTaken(what: string): ErrorWords {

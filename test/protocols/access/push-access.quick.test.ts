@@ -288,6 +288,101 @@ describe("the owner of a subscription", () => {
   });
 });
 
+describe("a worker on a pattern", () => {
+  const pull = (credential: Credential, fields: object = {}) =>
+    rpc("SetSubscription", { name, streams: `${name}/*`, pull: true, ...fields }, credential);
+  const work = (method: string, credential: Credential, fields: object = {}) =>
+    rpc(`ConsumerService/${method}`, { stream: `${name}/*`, group: name, ...fields }, credential);
+  const receive = (credential: Credential) => work("ReceiveRecords", credential, { waitMs: 5_000, leaseMs: 900_000 });
+  const untilWaiting = () => until(async () => (await show()).waitingCalls === 1);
+  const deliveriesOf = ({ records = [] }: { records?: { deliveries: number }[] }) =>
+    records.map((each) => each.deliveries);
+
+  test("gets nothing without read on the whole pattern, and changes no lease", async () => {
+    await pull(ana);
+    await append("1");
+    await allow(rule("cert:ana", ["read"]), rule("cert:bob", ["read", "configure"], [`${name}/a*`]));
+    assert.deepEqual([(await receive(bob)).status, (await pull(bob)).status], [403, 403]);
+    const narrower = await work("ReceiveRecords", bob, { stream: `${name}/a*` });
+    assert.deepEqual([narrower.status, narrower.message.includes(`${name}/*`)], [400, false]);
+    const { streamId, leaseId, ...lease } = await receive(ana);
+    assert.deepEqual(deliveriesOf(lease), [1]);
+    for (const method of ["AcknowledgeRecords", "ReleaseRecords", "ExtendLease"]) {
+      const fields = { streamId, leaseId, offsets: [0] };
+      const responses = [await work(method, bob, fields), await work(method, bob, { ...fields, stream: `${name}/a*` })];
+      assert.deepEqual([method, ...responses.map(({ status }) => status)], [method, 403, 400]);
+    }
+    assert.equal((await show()).lag, "1");
+  });
+
+  test("loses its waiting call with its permission, and doesn't depend on the owner's", async () => {
+    await pull(ana);
+    const waiting = receive(ana);
+    await untilWaiting();
+    await allow(rule("cert:ana", ["read"], [`${name}/a`]), rule("cert:bob", ["read"]));
+    await append("1");
+    assert.deepEqual([(await waiting).status, deliveriesOf(await receive(bob))], [403, [1]]);
+    assert.equal((await show()).state, "SUBSCRIPTION_STATE_ACTIVE");
+  });
+
+  test("can't take the records of a webhook, or turn one kind into the other", async () => {
+    await set(ana);
+    assert.match((await receive(ana)).message, /sends to a URL/);
+    assert.match((await pull(ana)).message, /sends to a URL, which can't be changed/);
+    await rpc("DeleteSubscription", { name }, ana);
+    await pull(ana);
+    assert.match((await set(ana)).message, /it applies to webhooks/);
+  });
+
+  test("may be an access token, which can't set dead letters", async () => {
+    const dead = `${name}-dead`;
+    await append("1", dead);
+    const rights = { allow: ["read", "configure", "append"], streams: [`${name}*`] };
+    await allow({ subject: "cert:ana", ...rights });
+    const holder = bearer(known.none, (await rpc("AccessService/CreateToken", rights, ana)).token);
+    assert.equal((await pull(holder, { deadLetterStream: dead })).status, 403);
+    assert.equal((await pull(holder)).subscription.owner, "cert:ana");
+    assert.equal((await pull(holder, { takeOver: true })).status, 403);
+    assert.equal((await pull(ana, { deadLetterStream: dead })).status, 200);
+    assert.equal((await pull(holder, { deliveriesMax: 1 })).status, 403);
+    await append("1");
+    assert.deepEqual(deliveriesOf(await receive(holder)), [1]);
+  });
+
+  test("moves dead letters only with the rights of the caller who set their stream", async () => {
+    const dead = `${name}-dead`;
+    await rpc("StreamService/CreateStream", { name: dead }, admin);
+    await pull(admin);
+    await allow(rule("cert:ana", ["read", "configure"]), rule("cert:ana", ["append"], [dead]));
+    assert.equal((await pull(ana, { deadLetterStream: dead })).subscription.owner, "cert:ana");
+    await allow(rule("cert:bob", ["read"]));
+    await append("1");
+    const { streamId, leaseId } = await receive(bob);
+    await work("ReleaseRecords", bob, { streamId, leaseId, offsets: [0], dead: true });
+    const waiting = receive(bob);
+    await until(async () => /may not read/.test((await show()).reason ?? ""));
+    await append("2", `${name}/b`);
+    assert.equal((await waiting).stream, `${name}/b`);
+    assert.equal((await rpc("StreamService/GetStream", { name: dead }, admin)).stream.highWatermark, undefined);
+  });
+
+  test("gets replayed dead letters only if it may read their stream", async () => {
+    const dead = `${name}-dead`;
+    await append("letter", dead);
+    await pull(admin, { deadLetterStream: dead });
+    await allow(rule("cert:ana", ["read"], [`${name}*`]), rule("cert:bob", ["read"]));
+    const waiting = receive(bob);
+    await untilWaiting();
+    await rpc("ReplaySubscription", { name, deadLetters: true }, admin);
+    await append("1");
+    assert.equal((await waiting).stream, `${name}/a`);
+    const { stream, streamId, leaseId } = await receive(ana);
+    const lostTo = async (credential: Credential) =>
+      (await work("AcknowledgeRecords", credential, { streamId, leaseId, offsets: [0] })).lostOffsets;
+    assert.deepEqual([stream, await lostTo(bob), await lostTo(ana)], [dead, ["0"], undefined]);
+  });
+});
+
 test("secrets are in the first response only, and in no log or file", async () => {
   const hidden = {
     url: `${receiver.url}/path-of-hook?key=in-query`,

@@ -73,10 +73,15 @@ export class PushOwners implements Owners {
   }
 }
 
-/** The caller as the owner of a subscription. @throws {TailraceError} `denied` */
-export function asOwner(caller: Caller | undefined, what: string): TokenCreator {
-  const { claims: _, ...subject } = caller?.subject ?? anonymous;
-  if (subject.creator === undefined) return { ...subject, roles: [] };
-  const why = "an access token can't own a subscription, which would outlive it";
+/**
+ * The caller as the owner of a subscription.
+ * @param needsRights If false, the owner only bears the per-client limits, and an access token stands for its creator.
+ * @throws {TailraceError} `denied`
+ */
+export function asOwner(caller: Caller | undefined, what: string, needsRights = true): TokenCreator {
+  const subject = caller?.subject ?? anonymous;
+  const { claims: _, ...owner } = subject.creator ?? subject;
+  if (subject.creator === undefined || !needsRights) return { ...owner, roles: [] };
+  const why = "an access token can't own a subscription with a URL or dead letters, which would outlive it";
   throw new TailraceError("denied", { what, why, todo: "Use a certificate or a JWT" });
 }

@@ -64,7 +64,11 @@ export function registerPushMetrics(registry: Registry, push: Pick<Push, "report
       Object.entries(requests).map(([outcome, count]) => [{ subscription: status.name, outcome }, count] as const),
     ),
   );
-  counter("tailrace_subscription_delivered_records_total", "Records that the endpoint has acknowledged", "delivered");
+  counter(
+    "tailrace_subscription_delivered_records_total",
+    "Records that the endpoint or a worker has acknowledged",
+    "delivered",
+  );
   counter(
     "tailrace_subscription_dead_letters_total",
     "Records that were moved to the dead-letter stream",

@@ -158,7 +158,8 @@ export async function atConsumersLeaderAsNode(api: ApiContext, request: Consumer
     .atLeader({ verb, ...request, repeats: true });
 }
 
-function servedBy<T>(api: ApiContext, log: ServedStream, call: Call, request: ConsumerRequest<T>): Promise<T> {
+/** Serves a request on the leader of `log`, within the caller's share of the requests that wait there. */
+export function servedBy<T>(api: ApiContext, log: ServedStream, call: Call, request: ConsumerRequest<T>): Promise<T> {
   const here = (local: Stream) => api.requestShares.run(ownerOf(api, call), () => request.here(local));
   return call.race(log.atLeader({ verb, ...request, here, repeats: true, isRead: true }));
 }

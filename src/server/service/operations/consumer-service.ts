@@ -3,8 +3,11 @@
  * @module
  */
 
+import { isPrefixPattern } from "../../../model/stream-pattern.ts";
 import { LeaseService } from "../../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { ConsumerService } from "../../../wire/gen/tailrace/v1/consumer_pb.ts";
+import type { Call } from "../call/call.ts";
+import type { ApiContext } from "../context.ts";
 import { operationsOf } from "../operation.ts";
 import { rewindConsumers } from "../rewind-consumers.ts";
 import { commitCursor, deleteCursor, getCursor, listCursors, setCursor } from "./cursors.ts";
@@ -19,10 +22,26 @@ import {
   setGroup,
 } from "./groups.ts";
 import { leaseRecords } from "./lease-records.ts";
+import {
+  acknowledgePulled,
+  checkNoPattern,
+  checkStreamOrPattern,
+  extendPulled,
+  pullRecords,
+  releasePulled,
+} from "./pull.ts";
 import { receiveRecords } from "./receive.ts";
 
 const reading = { of: "request", operation: "read", field: "stream" } as const;
 const configuring = { of: "request", operation: "configure", field: "stream" } as const;
+const working = { ...reading, checkName: checkStreamOrPattern };
+const onGroup = { checkName: checkNoPattern };
+
+type Run<I, O> = (api: ApiContext, request: I, call: Call) => Promise<O>;
+
+function either<I extends { readonly stream: string }, O>(onStream: Run<I, O>, onPattern: Run<I, O>): Run<I, O> {
+  return (api, request, call) => (isPrefixPattern(request.stream) ? onPattern : onStream)(api, request, call);
+}
 
 export const consumerService = operationsOf(ConsumerService, {
   commitCursor: { needs: { ...reading, verb: "commit a cursor of" }, run: commitCursor },
@@ -30,14 +49,17 @@ export const consumerService = operationsOf(ConsumerService, {
   getCursor: { needs: reading, run: getCursor },
   listCursors: { needs: { of: "response", operation: "read", field: "cursors.stream" }, run: listCursors },
   deleteCursor: { needs: { ...configuring, verb: "delete a cursor of" }, run: deleteCursor },
-  receiveRecords: { needs: { ...reading, waits: ({ waitMs }) => waitMs > 0 }, run: receiveRecords },
-  acknowledgeRecords: { needs: reading, run: acknowledgeRecords },
-  releaseRecords: { needs: reading, run: releaseRecords },
-  extendLease: { needs: reading, run: extendLease },
-  setGroup: { needs: { ...configuring, verb: "change a group of" }, run: setGroup },
-  getGroup: { needs: reading, run: getGroup },
+  receiveRecords: {
+    needs: { ...working, waits: ({ waitMs }) => waitMs > 0 },
+    run: either(receiveRecords, pullRecords),
+  },
+  acknowledgeRecords: { needs: working, run: either(acknowledgeRecords, acknowledgePulled) },
+  releaseRecords: { needs: working, run: either(releaseRecords, releasePulled) },
+  extendLease: { needs: working, run: either(extendLease, extendPulled) },
+  setGroup: { needs: { ...configuring, ...onGroup, verb: "change a group of" }, run: setGroup },
+  getGroup: { needs: { ...reading, ...onGroup }, run: getGroup },
   listGroups: { needs: { of: "response", operation: "read", field: "groups.stream" }, run: listGroups },
-  deleteGroup: { needs: { ...configuring, verb: "delete a group of" }, run: deleteGroup },
+  deleteGroup: { needs: { ...configuring, ...onGroup, verb: "delete a group of" }, run: deleteGroup },
 });
 
 export const leaseService = operationsOf(LeaseService, {

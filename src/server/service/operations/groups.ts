@@ -362,6 +362,17 @@ async function changeLease<T>(
   change: (leased: LeasedRecords) => ConsumerRequest<T>,
 ): Promise<T | undefined> {
   checkConsumerName("group", request.group);
+  const records = leasedOf(request);
+  return await withNamedStream(api, request, call, async ({ id: streamId }) => {
+    const leased = { ...records, name: { streamId, name: request.group } };
+    const response = await atConsumersLeaderIfExists(api, call, change(leased));
+    api.receivers.of(streamId, request.group).waker.wake();
+    return response;
+  });
+}
+
+/** Validates a request. @throws {TailraceError} `invalid_field` */
+export function leasedOf(request: LeaseRequest): Omit<LeasedRecords, "name"> {
   const { delayMs = 0, leaseMs = 0 } = request;
   if (delayMs > leaseMaxMs) throw invalidField("delay_ms", `${delayMs} is too long`, `Use ${leaseMaxMs} or less`);
   if (leaseMs !== 0) leaseMsOf(leaseMs);
@@ -371,10 +382,5 @@ async function changeLease<T>(
   }
   const leaseId = toPosition(request.leaseId, "lease_id");
   const offsets = request.offsets.map((offset, at) => toPosition(offset, `offsets[${at}]`));
-  return await withNamedStream(api, request, call, async ({ id: streamId }) => {
-    const leased = { name: { streamId, name: request.group }, leaseId, offsets };
-    const response = await atConsumersLeaderIfExists(api, call, change(leased));
-    api.receivers.of(streamId, request.group).waker.wake();
-    return response;
-  });
+  return { leaseId, offsets };
 }

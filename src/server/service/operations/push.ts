@@ -211,6 +211,9 @@ async function rotateSecret(
   target: Target,
 ): Promise<RotateSecretResponse> {
   const what = `Cannot rotate the secret of subscription "${request.name}"`;
+  if (target.known?.pull) {
+    throw invalidField("name", `workers pull from "${request.name}", so it has no secret`, "Name a webhook");
+  }
   if (call.caller?.subject.creator !== undefined) {
     const why =
       "an access token can't choose or learn a secret, with which it could sign requests after it has expired";

@@ -6,7 +6,7 @@
  * @module
  */
 
-import { create, fromBinary } from "@bufbuild/protobuf";
+import { create } from "@bufbuild/protobuf";
 import { settlesWithin } from "../../../base/sleep.ts";
 import { groupOpenMax, type RecordFacts } from "../../../consumer/backlogs.ts";
 import { checkConsumerName } from "../../../consumer/consumer-log.ts";
@@ -17,6 +17,7 @@ import {
   leasedPatienceMs,
   readLeased,
   readWindow,
+  receivedRecord,
   type StoredRecord,
   type StoredRecords,
   type Window,
@@ -31,14 +32,11 @@ import { streamNotFound } from "../../../stream/stream-errors.ts";
 import { LeaseRecordsRequestSchema, type LeaseRecordsResponse } from "../../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import {
   type ReceivedRecord,
-  ReceivedRecordSchema,
   type ReceiveRecordsRequest,
   type ReceiveRecordsResponse,
   ReceiveRecordsResponseSchema,
 } from "../../../wire/gen/tailrace/v1/consumer_pb.ts";
-import { RecordSchema } from "../../../wire/gen/tailrace/v1/record_pb.ts";
 import { fromPosition, optionalPosition, toPosition } from "../../../wire/position.ts";
-import { fromMicros } from "../../../wire/timestamp.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
 import { smallMaxBytes } from "../response-memory.ts";
@@ -94,19 +92,8 @@ export async function receiveRecords(
   call: Call,
 ): Promise<ReceiveRecordsResponse> {
   checkConsumerName("group", request.group);
-  const { maxRecords, group } = request;
-  if (maxRecords > groupOpenMax) {
-    throw invalidField("max_records", `${maxRecords} is more than ${groupOpenMax}`, "Receive fewer records at once");
-  }
-  const waitMs = waitMsOf(request.waitMs, api.limits);
-  const query: ReceiveQuery = {
-    maxRecords: maxRecords === 0 ? defaultMaxRecords : maxRecords,
-    maxBytes: maxBytesOf(request.maxBytes, api.limits),
-    leaseMs: request.leaseMs === 0 ? 0 : leaseMsOf(request.leaseMs),
-    receiveId: request.receiveId,
-    mustExist: request.mustExist,
-    endMs: api.clock.monotonicMs() + waitMs,
-  };
+  const { group, waitMs } = request;
+  const query = queryOf(api, request);
   return await withNamedStream(api, request, call, async (stream) => {
     const receivers = api.receivers.of(stream.id, group);
     const name = { streamId: stream.id, stream: stream.name, name: group };
@@ -119,6 +106,23 @@ export async function receiveRecords(
     }
     return response ?? receiver.response();
   });
+}
+
+/** Validates a request. @throws {TailraceError} `invalid_field` */
+export function queryOf(api: ApiContext, request: ReceiveRecordsRequest): ReceiveQuery {
+  const { maxRecords } = request;
+  if (maxRecords > groupOpenMax) {
+    throw invalidField("max_records", `${maxRecords} is more than ${groupOpenMax}`, "Receive fewer records at once");
+  }
+  const waitMs = waitMsOf(request.waitMs, api.limits);
+  return {
+    maxRecords: maxRecords === 0 ? defaultMaxRecords : maxRecords,
+    maxBytes: maxBytesOf(request.maxBytes, api.limits),
+    leaseMs: request.leaseMs === 0 ? 0 : leaseMsOf(request.leaseMs),
+    receiveId: request.receiveId,
+    mustExist: request.mustExist,
+    endMs: api.clock.monotonicMs() + waitMs,
+  };
 }
 
 interface ReceiverOptions {
@@ -395,15 +399,8 @@ class Receiver {
     for (const [at, offset] of offsets.entries()) {
       const stored = records.get(offset);
       if (stored === undefined || dead.has(offset)) continue;
-      const bytes = bytesOf(stored);
-      sumBytes += bytes.length;
-      const record = create(ReceivedRecordSchema, {
-        offset: fromPosition(offset),
-        deliveries: granted.deliveries[at] ?? 1,
-        record: fromBinary(RecordSchema, bytes),
-        appendTime: fromMicros(stored.appendTimeMicros),
-      });
-      received.push(record);
+      sumBytes += bytesOf(stored).length;
+      received.push(receivedRecord(offset, granted.deliveries[at] ?? 1, stored));
     }
     const moves = Promise.allSettled([...dead].map((offset) => this.#moveDead(granted, offset, records.get(offset))));
     // A worker that received other records doesn't wait for the moves to the dead-letter stream, unless too many are in

@@ -10,7 +10,13 @@ import { sleep } from "../../../base/sleep.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
 import { checkStreamName, isSystemName } from "../../../model/stream-name.ts";
 import { checkStreamPattern } from "../../../model/stream-pattern.ts";
-import { type ChangeContext, type SetResult, type SubscriptionSettings, withSettings } from "../../../push/changes.ts";
+import {
+  type ChangeContext,
+  type SetResult,
+  type SubscriptionSettings,
+  withPullSettings,
+  withSettings,
+} from "../../../push/changes.ts";
 import { checkHeaders } from "../../../push/outbound/headers.ts";
 import { denialOf } from "../../../push/owners.ts";
 import type { PushHost } from "../../../push/push.ts";
@@ -80,6 +86,7 @@ export function settingsOf(request: SetSubscriptionRequest): SubscriptionSetting
     deadLetterStream,
     deliveriesMax,
     countUnavailable: request.countUnavailable,
+    pull: request.pull,
     takesOver: request.takeOver,
   };
 }
@@ -87,15 +94,19 @@ export function settingsOf(request: SetSubscriptionRequest): SubscriptionSetting
 /** Keeps the request from an older leader, and from a cluster in which push is off. */
 export async function prepareSubscription(api: ApiContext, request: SetSubscriptionRequest, call: Call): Promise<void> {
   const what = `Cannot set subscription "${request.name}"`;
-  asOwner(call.caller, what);
-  accessOf(api, what);
+  // Without a URL, only the leader can tell whether the request is about a webhook.
+  if (request.url !== "" && !request.pull) {
+    asOwner(call.caller, what);
+    accessOf(api, what);
+  }
   await call.race(openCluster(api).features.check(featuresFor(request), what));
 }
 
-function featuresFor({ events, countUnavailable }: SetSubscriptionRequest): GatedFeature[] {
+function featuresFor({ events, countUnavailable, pull }: SetSubscriptionRequest): GatedFeature[] {
   const features: GatedFeature[] = ["push"];
   if (events === PushEvents.CLOSES || events === PushEvents.BOTH) features.push("push_closes");
   if (countUnavailable) features.push("push_counts");
+  if (pull) features.push("pull");
   return features;
 }
 
@@ -107,12 +118,25 @@ export async function setSubscription(
 ): Promise<SetSubscriptionResponse> {
   const given = settingsOf(request);
   const what = `Cannot set subscription "${given.name}"`;
-  const caller = asOwner(call.caller, what);
   const cluster = openCluster(api);
-  const { keys, outbound } = accessOf(api, what);
+  const isPull = given.pull || target.known?.pull === true;
+  const ownerFor = (known: Subscription | undefined) =>
+    asOwner(
+      call.caller,
+      what,
+      !isPull || given.takesOver || Boolean(given.deadLetterStream || known?.deadLetterStream),
+    );
+  ownerFor(target.known);
+  const access = isPull ? undefined : accessOf(api, what);
+  const newContext = () => access && changeContext(api, what);
   if (request.from !== undefined) pastMicros(api, request.from);
-  const apply = (known: Subscription | undefined, context: ChangeContext): SetResult => {
-    const result = withSettings(known, given, caller, context);
+  const apply = (known: Subscription | undefined, context: ChangeContext | undefined): SetResult => {
+    const result = context
+      ? withSettings(known, given, ownerFor(known), context)
+      : withPullSettings(known, given, ownerFor(known), {
+          clusterId: api.push.clusterId,
+          nowMicros: api.push.nextMicros(),
+        });
     const { streams, deadLetterStream, owner } = result.subscription;
     if (deadLetterStream !== "") requireOnDeadLetters(api, call, "append", deadLetterStream, what);
     // The change would outlast its author's permissions. An administrator could grant itself any of them anyway.
@@ -126,14 +150,14 @@ export async function setSubscription(
     if (denial !== undefined) throw new TailraceError("denied", { ...denial, what: `${what}. ${denial.what}` });
     return result;
   };
-  if (given.url !== undefined) await call.race(outbound.check(given.url));
+  if (access && given.url !== undefined) await call.race(access.outbound.check(given.url));
   // A dry run, so that a request that will fail doesn't record the feature.
-  apply(target.known, changeContext(api, what));
+  apply(target.known, newContext());
   if (given.deadLetterStream) await checkDeadLetterStream(api, given.deadLetterStream, call);
-  await call.race(cluster.features.nodes.checkPushKey(keys.fingerprints[0], what));
+  if (access) await call.race(cluster.features.nodes.checkPushKey(access.keys.fingerprints[0], what));
   await call.race(cluster.features.use(featuresFor(request), what));
 
-  const context = changeContext(api, what);
+  const context = newContext();
   let last: SetResult | undefined;
   const share = ownerOf(api, call) === undefined ? undefined : api.limits;
   await target.change(
@@ -141,7 +165,8 @@ export async function setSubscription(
       last = apply(known, context);
       return last.subscription;
     },
-    { retries: true, share, isShown: (streams) => api.permissions.allows(call, "read", streams) },
+    // Workers may set their subscription at each start, which must not end the delays that they have chosen.
+    { retries: !isPull, share, isShown: (streams) => api.permissions.allows(call, "read", streams) },
   );
   const { isCreated, usesFreshSecret, areHeadersDropped } = present(last, "the change has run");
   // The response promises that later appends are delivered. So it waits until no node can stamp one before the start.
@@ -150,7 +175,7 @@ export async function setSubscription(
   return create(SetSubscriptionResponseSchema, {
     subscription: target.status(),
     created: isCreated,
-    secret: usesFreshSecret ? formatSecret(context.freshSecret) : "",
+    secret: context && usesFreshSecret ? formatSecret(context.freshSecret) : "",
     headersDropped: areHeadersDropped,
   });
 }

@@ -10,13 +10,15 @@ import type { Timestamp } from "@bufbuild/protobuf/wkt";
 import { file_google_protobuf_timestamp } from "@bufbuild/protobuf/wkt";
 import type { Record } from "./record_pb.ts";
 import { file_tailrace_v1_record } from "./record_pb.ts";
+import type { CloseReason } from "./stream_pb.ts";
+import { file_tailrace_v1_stream } from "./stream_pb.ts";
 import type { Message } from "@bufbuild/protobuf";
 
 /**
  * Describes the file tailrace/v1/consumer.proto.
  */
 export const file_tailrace_v1_consumer: GenFile = /*@__PURE__*/
-  fileDesc("Chp0YWlscmFjZS92MS9jb25zdW1lci5wcm90bxILdGFpbHJhY2UudjEixAEKBkN1cnNvchIOCgZzdHJlYW0YASABKAkSEQoJc3RyZWFtX2lkGAIgASgEEgwKBG5hbWUYAyABKAkSDgoGb2Zmc2V0GAQgASgEEi0KCWNvbW1pdHRlZBgFIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASEAoDbGFnGAYgASgESACIAQESHAoPcHJldmlvdXNfZGlnZXN0GAcgASgMSAGIAQFCBgoEX2xhZ0ISChBfcHJldmlvdXNfZGlnZXN0Ip0BChNDb21taXRDdXJzb3JSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARIOCgZjdXJzb3IYAyABKAkSDgoGb2Zmc2V0GAQgASgEEhwKD3ByZXZpb3VzX2RpZ2VzdBgFIAEoDEgBiAEBQgwKCl9zdHJlYW1faWRCEgoQX3ByZXZpb3VzX2RpZ2VzdCI7ChRDb21taXRDdXJzb3JSZXNwb25zZRIjCgZjdXJzb3IYASABKAsyEy50YWlscmFjZS52MS5DdXJzb3IiaAoQU2V0Q3Vyc29yUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESDgoGY3Vyc29yGAMgASgJEg4KBm9mZnNldBgEIAEoBEIMCgpfc3RyZWFtX2lkIjgKEVNldEN1cnNvclJlc3BvbnNlEiMKBmN1cnNvchgBIAEoCzITLnRhaWxyYWNlLnYxLkN1cnNvciJYChBHZXRDdXJzb3JSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARIOCgZjdXJzb3IYAyABKAlCDAoKX3N0cmVhbV9pZCI4ChFHZXRDdXJzb3JSZXNwb25zZRIjCgZjdXJzb3IYASABKAsyEy50YWlscmFjZS52MS5DdXJzb3IicQoSTGlzdEN1cnNvcnNSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARIRCglwYWdlX3NpemUYAyABKA0SEgoKcGFnZV90b2tlbhgEIAEoCUIMCgpfc3RyZWFtX2lkIlQKE0xpc3RDdXJzb3JzUmVzcG9uc2USJAoHY3Vyc29ycxgBIAMoCzITLnRhaWxyYWNlLnYxLkN1cnNvchIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiWwoTRGVsZXRlQ3Vyc29yUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESDgoGY3Vyc29yGAMgASgJQgwKCl9zdHJlYW1faWQiJwoURGVsZXRlQ3Vyc29yUmVzcG9uc2USDwoHZGVsZXRlZBgBIAEoCCLPAQoVUmVjZWl2ZVJlY29yZHNSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARINCgVncm91cBgDIAEoCRITCgttYXhfcmVjb3JkcxgEIAEoDRIRCgltYXhfYnl0ZXMYBSABKA0SDwoHd2FpdF9tcxgGIAEoDRIQCghsZWFzZV9tcxgHIAEoDRISCgpyZWNlaXZlX2lkGAggASgGEhIKCm11c3RfZXhpc3QYCSABKAhCDAoKX3N0cmVhbV9pZCKwAQoWUmVjZWl2ZVJlY29yZHNSZXNwb25zZRIsCgdyZWNvcmRzGAEgAygLMhsudGFpbHJhY2UudjEuUmVjZWl2ZWRSZWNvcmQSEQoJc3RyZWFtX2lkGAIgASgEEhAKCGxlYXNlX2lkGAMgASgEEhAKCGxlYXNlX21zGAQgASgNEhAKCGZpbmlzaGVkGAUgASgIEhAKCGdyb3VwX2lkGAYgASgEEg0KBWFsb25lGAcgASgIIooBCg5SZWNlaXZlZFJlY29yZBIOCgZvZmZzZXQYASABKAQSEgoKZGVsaXZlcmllcxgCIAEoDRIjCgZyZWNvcmQYAyABKAsyEy50YWlscmFjZS52MS5SZWNvcmQSLwoLYXBwZW5kX3RpbWUYBCABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wIoMBChlBY2tub3dsZWRnZVJlY29yZHNSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARINCgVncm91cBgDIAEoCRIQCghsZWFzZV9pZBgEIAEoBBIPCgdvZmZzZXRzGAUgAygEQgwKCl9zdHJlYW1faWQiMgoaQWNrbm93bGVkZ2VSZWNvcmRzUmVzcG9uc2USFAoMbG9zdF9vZmZzZXRzGAEgAygEItcBChVSZWxlYXNlUmVjb3Jkc1JlcXVlc3QSDgoGc3RyZWFtGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBEg0KBWdyb3VwGAMgASgJEhAKCGxlYXNlX2lkGAQgASgEEg8KB29mZnNldHMYBSADKAQSEAoIZGVsYXlfbXMYBiABKA0SEwoLdW5kZWxpdmVyZWQYByABKAgSEgoKcmVjZWl2ZV9pZBgIIAEoBhIMCgRkZWFkGAkgASgIEg0KBWVycm9yGAogASgJQgwKCl9zdHJlYW1faWQiLgoWUmVsZWFzZVJlY29yZHNSZXNwb25zZRIUCgxsb3N0X29mZnNldHMYASADKAQijgEKEkV4dGVuZExlYXNlUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESDQoFZ3JvdXAYAyABKAkSEAoIbGVhc2VfaWQYBCABKAQSDwoHb2Zmc2V0cxgFIAMoBBIQCghsZWFzZV9tcxgGIAEoDUIMCgpfc3RyZWFtX2lkIj0KE0V4dGVuZExlYXNlUmVzcG9uc2USFAoMbG9zdF9vZmZzZXRzGAEgAygEEhAKCGxlYXNlX21zGAIgASgNIogDCgVHcm91cBIOCgZzdHJlYW0YASABKAkSEQoJc3RyZWFtX2lkGAIgASgEEgwKBG5hbWUYAyABKAkSEAoIbGVhc2VfbXMYBCABKA0SGgoSZGVhZF9sZXR0ZXJfc3RyZWFtGAUgASgJEhYKDmRlbGl2ZXJpZXNfbWF4GAYgASgNEhMKC25leHRfb2Zmc2V0GAcgASgEEgwKBG9wZW4YCCABKA0SFQoNb2xkZXN0X29mZnNldBgJIAEoBBIPCgdkZWxldGVkGAogASgEEhAKA2xhZxgLIAEoBEgAiAEBEiEKGWRlYWRfbGV0dGVyX3N0cmVhbV9oaWRkZW4YDCABKAgSHAoUZGVhZF9sZXR0ZXJzX3N0b3BwZWQYDSABKAgSIwobZGVhZF9sZXR0ZXJzX3NldHRlcl91bmtub3duGA4gASgIEg8KB3NraXBwZWQYDyABKAQSDwoHZGVsYXllZBgQIAEoBBIbChNkZWxheWVkX21heF9yZWFjaGVkGBEgASgIQgYKBF9sYWciwQIKD1NldEdyb3VwUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESDQoFZ3JvdXAYAyABKAkSFQoIbGVhc2VfbXMYBCABKA1IAYgBARIfChJkZWFkX2xldHRlcl9zdHJlYW0YBSABKAlIAogBARIbCg5kZWxpdmVyaWVzX21heBgGIAEoDUgDiAEBEhMKBm9mZnNldBgHIAEoBEgEiAEBEhkKDHN0YXJ0X29mZnNldBgIIAEoBEgFiAEBEhEKCXRha2Vfb3ZlchgJIAEoCEIMCgpfc3RyZWFtX2lkQgsKCV9sZWFzZV9tc0IVChNfZGVhZF9sZXR0ZXJfc3RyZWFtQhEKD19kZWxpdmVyaWVzX21heEIJCgdfb2Zmc2V0Qg8KDV9zdGFydF9vZmZzZXQiRwoQU2V0R3JvdXBSZXNwb25zZRIhCgVncm91cBgBIAEoCzISLnRhaWxyYWNlLnYxLkdyb3VwEhAKCGdyb3VwX2lkGAIgASgEIlYKD0dldEdyb3VwUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESDQoFZ3JvdXAYAyABKAlCDAoKX3N0cmVhbV9pZCI1ChBHZXRHcm91cFJlc3BvbnNlEiEKBWdyb3VwGAEgASgLMhIudGFpbHJhY2UudjEuR3JvdXAicAoRTGlzdEdyb3Vwc1JlcXVlc3QSDgoGc3RyZWFtGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBEhEKCXBhZ2Vfc2l6ZRgDIAEoDRISCgpwYWdlX3Rva2VuGAQgASgJQgwKCl9zdHJlYW1faWQiUQoSTGlzdEdyb3Vwc1Jlc3BvbnNlEiIKBmdyb3VwcxgBIAMoCzISLnRhaWxyYWNlLnYxLkdyb3VwEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSJZChJEZWxldGVHcm91cFJlcXVlc3QSDgoGc3RyZWFtGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBEg0KBWdyb3VwGAMgASgJQgwKCl9zdHJlYW1faWQiJgoTRGVsZXRlR3JvdXBSZXNwb25zZRIPCgdkZWxldGVkGAEgASgIMtsICg9Db25zdW1lclNlcnZpY2USUwoMQ29tbWl0Q3Vyc29yEiAudGFpbHJhY2UudjEuQ29tbWl0Q3Vyc29yUmVxdWVzdBohLnRhaWxyYWNlLnYxLkNvbW1pdEN1cnNvclJlc3BvbnNlEkoKCVNldEN1cnNvchIdLnRhaWxyYWNlLnYxLlNldEN1cnNvclJlcXVlc3QaHi50YWlscmFjZS52MS5TZXRDdXJzb3JSZXNwb25zZRJPCglHZXRDdXJzb3ISHS50YWlscmFjZS52MS5HZXRDdXJzb3JSZXF1ZXN0Gh4udGFpbHJhY2UudjEuR2V0Q3Vyc29yUmVzcG9uc2UiA5ACARJVCgtMaXN0Q3Vyc29ycxIfLnRhaWxyYWNlLnYxLkxpc3RDdXJzb3JzUmVxdWVzdBogLnRhaWxyYWNlLnYxLkxpc3RDdXJzb3JzUmVzcG9uc2UiA5ACARJTCgxEZWxldGVDdXJzb3ISIC50YWlscmFjZS52MS5EZWxldGVDdXJzb3JSZXF1ZXN0GiEudGFpbHJhY2UudjEuRGVsZXRlQ3Vyc29yUmVzcG9uc2USWQoOUmVjZWl2ZVJlY29yZHMSIi50YWlscmFjZS52MS5SZWNlaXZlUmVjb3Jkc1JlcXVlc3QaIy50YWlscmFjZS52MS5SZWNlaXZlUmVjb3Jkc1Jlc3BvbnNlEmUKEkFja25vd2xlZGdlUmVjb3JkcxImLnRhaWxyYWNlLnYxLkFja25vd2xlZGdlUmVjb3Jkc1JlcXVlc3QaJy50YWlscmFjZS52MS5BY2tub3dsZWRnZVJlY29yZHNSZXNwb25zZRJZCg5SZWxlYXNlUmVjb3JkcxIiLnRhaWxyYWNlLnYxLlJlbGVhc2VSZWNvcmRzUmVxdWVzdBojLnRhaWxyYWNlLnYxLlJlbGVhc2VSZWNvcmRzUmVzcG9uc2USUAoLRXh0ZW5kTGVhc2USHy50YWlscmFjZS52MS5FeHRlbmRMZWFzZVJlcXVlc3QaIC50YWlscmFjZS52MS5FeHRlbmRMZWFzZVJlc3BvbnNlEkcKCFNldEdyb3VwEhwudGFpbHJhY2UudjEuU2V0R3JvdXBSZXF1ZXN0Gh0udGFpbHJhY2UudjEuU2V0R3JvdXBSZXNwb25zZRJMCghHZXRHcm91cBIcLnRhaWxyYWNlLnYxLkdldEdyb3VwUmVxdWVzdBodLnRhaWxyYWNlLnYxLkdldEdyb3VwUmVzcG9uc2UiA5ACARJSCgpMaXN0R3JvdXBzEh4udGFpbHJhY2UudjEuTGlzdEdyb3Vwc1JlcXVlc3QaHy50YWlscmFjZS52MS5MaXN0R3JvdXBzUmVzcG9uc2UiA5ACARJQCgtEZWxldGVHcm91cBIfLnRhaWxyYWNlLnYxLkRlbGV0ZUdyb3VwUmVxdWVzdBogLnRhaWxyYWNlLnYxLkRlbGV0ZUdyb3VwUmVzcG9uc2VCOgoPY29tLnRhaWxyYWNlLnYxQg1Db25zdW1lclByb3RvUAFaFnRhaWxyYWNlL3YxO3RhaWxyYWNldjFiBnByb3RvMw", [file_google_protobuf_timestamp, file_tailrace_v1_record]);
+  fileDesc("Chp0YWlscmFjZS92MS9jb25zdW1lci5wcm90bxILdGFpbHJhY2UudjEixAEKBkN1cnNvchIOCgZzdHJlYW0YASABKAkSEQoJc3RyZWFtX2lkGAIgASgEEgwKBG5hbWUYAyABKAkSDgoGb2Zmc2V0GAQgASgEEi0KCWNvbW1pdHRlZBgFIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASEAoDbGFnGAYgASgESACIAQESHAoPcHJldmlvdXNfZGlnZXN0GAcgASgMSAGIAQFCBgoEX2xhZ0ISChBfcHJldmlvdXNfZGlnZXN0Ip0BChNDb21taXRDdXJzb3JSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARIOCgZjdXJzb3IYAyABKAkSDgoGb2Zmc2V0GAQgASgEEhwKD3ByZXZpb3VzX2RpZ2VzdBgFIAEoDEgBiAEBQgwKCl9zdHJlYW1faWRCEgoQX3ByZXZpb3VzX2RpZ2VzdCI7ChRDb21taXRDdXJzb3JSZXNwb25zZRIjCgZjdXJzb3IYASABKAsyEy50YWlscmFjZS52MS5DdXJzb3IiaAoQU2V0Q3Vyc29yUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESDgoGY3Vyc29yGAMgASgJEg4KBm9mZnNldBgEIAEoBEIMCgpfc3RyZWFtX2lkIjgKEVNldEN1cnNvclJlc3BvbnNlEiMKBmN1cnNvchgBIAEoCzITLnRhaWxyYWNlLnYxLkN1cnNvciJYChBHZXRDdXJzb3JSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARIOCgZjdXJzb3IYAyABKAlCDAoKX3N0cmVhbV9pZCI4ChFHZXRDdXJzb3JSZXNwb25zZRIjCgZjdXJzb3IYASABKAsyEy50YWlscmFjZS52MS5DdXJzb3IicQoSTGlzdEN1cnNvcnNSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARIRCglwYWdlX3NpemUYAyABKA0SEgoKcGFnZV90b2tlbhgEIAEoCUIMCgpfc3RyZWFtX2lkIlQKE0xpc3RDdXJzb3JzUmVzcG9uc2USJAoHY3Vyc29ycxgBIAMoCzITLnRhaWxyYWNlLnYxLkN1cnNvchIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiWwoTRGVsZXRlQ3Vyc29yUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESDgoGY3Vyc29yGAMgASgJQgwKCl9zdHJlYW1faWQiJwoURGVsZXRlQ3Vyc29yUmVzcG9uc2USDwoHZGVsZXRlZBgBIAEoCCLPAQoVUmVjZWl2ZVJlY29yZHNSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARINCgVncm91cBgDIAEoCRITCgttYXhfcmVjb3JkcxgEIAEoDRIRCgltYXhfYnl0ZXMYBSABKA0SDwoHd2FpdF9tcxgGIAEoDRIQCghsZWFzZV9tcxgHIAEoDRISCgpyZWNlaXZlX2lkGAggASgGEhIKCm11c3RfZXhpc3QYCSABKAhCDAoKX3N0cmVhbV9pZCKXAgoWUmVjZWl2ZVJlY29yZHNSZXNwb25zZRIsCgdyZWNvcmRzGAEgAygLMhsudGFpbHJhY2UudjEuUmVjZWl2ZWRSZWNvcmQSEQoJc3RyZWFtX2lkGAIgASgEEhAKCGxlYXNlX2lkGAMgASgEEhAKCGxlYXNlX21zGAQgASgNEhAKCGZpbmlzaGVkGAUgASgIEhAKCGdyb3VwX2lkGAYgASgEEg0KBWFsb25lGAcgASgIEg4KBnN0cmVhbRgIIAEoCRIPCgdvcmRlcmVkGAkgASgIEjMKDGNsb3NlX3JlYXNvbhgKIAEoDjIYLnRhaWxyYWNlLnYxLkNsb3NlUmVhc29uSACIAQFCDwoNX2Nsb3NlX3JlYXNvbiKKAQoOUmVjZWl2ZWRSZWNvcmQSDgoGb2Zmc2V0GAEgASgEEhIKCmRlbGl2ZXJpZXMYAiABKA0SIwoGcmVjb3JkGAMgASgLMhMudGFpbHJhY2UudjEuUmVjb3JkEi8KC2FwcGVuZF90aW1lGAQgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcCKDAQoZQWNrbm93bGVkZ2VSZWNvcmRzUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESDQoFZ3JvdXAYAyABKAkSEAoIbGVhc2VfaWQYBCABKAQSDwoHb2Zmc2V0cxgFIAMoBEIMCgpfc3RyZWFtX2lkIjIKGkFja25vd2xlZGdlUmVjb3Jkc1Jlc3BvbnNlEhQKDGxvc3Rfb2Zmc2V0cxgBIAMoBCLXAQoVUmVsZWFzZVJlY29yZHNSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARINCgVncm91cBgDIAEoCRIQCghsZWFzZV9pZBgEIAEoBBIPCgdvZmZzZXRzGAUgAygEEhAKCGRlbGF5X21zGAYgASgNEhMKC3VuZGVsaXZlcmVkGAcgASgIEhIKCnJlY2VpdmVfaWQYCCABKAYSDAoEZGVhZBgJIAEoCBINCgVlcnJvchgKIAEoCUIMCgpfc3RyZWFtX2lkIi4KFlJlbGVhc2VSZWNvcmRzUmVzcG9uc2USFAoMbG9zdF9vZmZzZXRzGAEgAygEIo4BChJFeHRlbmRMZWFzZVJlcXVlc3QSDgoGc3RyZWFtGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBEg0KBWdyb3VwGAMgASgJEhAKCGxlYXNlX2lkGAQgASgEEg8KB29mZnNldHMYBSADKAQSEAoIbGVhc2VfbXMYBiABKA1CDAoKX3N0cmVhbV9pZCI9ChNFeHRlbmRMZWFzZVJlc3BvbnNlEhQKDGxvc3Rfb2Zmc2V0cxgBIAMoBBIQCghsZWFzZV9tcxgCIAEoDSKIAwoFR3JvdXASDgoGc3RyZWFtGAEgASgJEhEKCXN0cmVhbV9pZBgCIAEoBBIMCgRuYW1lGAMgASgJEhAKCGxlYXNlX21zGAQgASgNEhoKEmRlYWRfbGV0dGVyX3N0cmVhbRgFIAEoCRIWCg5kZWxpdmVyaWVzX21heBgGIAEoDRITCgtuZXh0X29mZnNldBgHIAEoBBIMCgRvcGVuGAggASgNEhUKDW9sZGVzdF9vZmZzZXQYCSABKAQSDwoHZGVsZXRlZBgKIAEoBBIQCgNsYWcYCyABKARIAIgBARIhChlkZWFkX2xldHRlcl9zdHJlYW1faGlkZGVuGAwgASgIEhwKFGRlYWRfbGV0dGVyc19zdG9wcGVkGA0gASgIEiMKG2RlYWRfbGV0dGVyc19zZXR0ZXJfdW5rbm93bhgOIAEoCBIPCgdza2lwcGVkGA8gASgEEg8KB2RlbGF5ZWQYECABKAQSGwoTZGVsYXllZF9tYXhfcmVhY2hlZBgRIAEoCEIGCgRfbGFnIsECCg9TZXRHcm91cFJlcXVlc3QSDgoGc3RyZWFtGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBEg0KBWdyb3VwGAMgASgJEhUKCGxlYXNlX21zGAQgASgNSAGIAQESHwoSZGVhZF9sZXR0ZXJfc3RyZWFtGAUgASgJSAKIAQESGwoOZGVsaXZlcmllc19tYXgYBiABKA1IA4gBARITCgZvZmZzZXQYByABKARIBIgBARIZCgxzdGFydF9vZmZzZXQYCCABKARIBYgBARIRCgl0YWtlX292ZXIYCSABKAhCDAoKX3N0cmVhbV9pZEILCglfbGVhc2VfbXNCFQoTX2RlYWRfbGV0dGVyX3N0cmVhbUIRCg9fZGVsaXZlcmllc19tYXhCCQoHX29mZnNldEIPCg1fc3RhcnRfb2Zmc2V0IkcKEFNldEdyb3VwUmVzcG9uc2USIQoFZ3JvdXAYASABKAsyEi50YWlscmFjZS52MS5Hcm91cBIQCghncm91cF9pZBgCIAEoBCJWCg9HZXRHcm91cFJlcXVlc3QSDgoGc3RyZWFtGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBEg0KBWdyb3VwGAMgASgJQgwKCl9zdHJlYW1faWQiNQoQR2V0R3JvdXBSZXNwb25zZRIhCgVncm91cBgBIAEoCzISLnRhaWxyYWNlLnYxLkdyb3VwInAKEUxpc3RHcm91cHNSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARIRCglwYWdlX3NpemUYAyABKA0SEgoKcGFnZV90b2tlbhgEIAEoCUIMCgpfc3RyZWFtX2lkIlEKEkxpc3RHcm91cHNSZXNwb25zZRIiCgZncm91cHMYASADKAsyEi50YWlscmFjZS52MS5Hcm91cBIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiWQoSRGVsZXRlR3JvdXBSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARINCgVncm91cBgDIAEoCUIMCgpfc3RyZWFtX2lkIiYKE0RlbGV0ZUdyb3VwUmVzcG9uc2USDwoHZGVsZXRlZBgBIAEoCDLbCAoPQ29uc3VtZXJTZXJ2aWNlElMKDENvbW1pdEN1cnNvchIgLnRhaWxyYWNlLnYxLkNvbW1pdEN1cnNvclJlcXVlc3QaIS50YWlscmFjZS52MS5Db21taXRDdXJzb3JSZXNwb25zZRJKCglTZXRDdXJzb3ISHS50YWlscmFjZS52MS5TZXRDdXJzb3JSZXF1ZXN0Gh4udGFpbHJhY2UudjEuU2V0Q3Vyc29yUmVzcG9uc2USTwoJR2V0Q3Vyc29yEh0udGFpbHJhY2UudjEuR2V0Q3Vyc29yUmVxdWVzdBoeLnRhaWxyYWNlLnYxLkdldEN1cnNvclJlc3BvbnNlIgOQAgESVQoLTGlzdEN1cnNvcnMSHy50YWlscmFjZS52MS5MaXN0Q3Vyc29yc1JlcXVlc3QaIC50YWlscmFjZS52MS5MaXN0Q3Vyc29yc1Jlc3BvbnNlIgOQAgESUwoMRGVsZXRlQ3Vyc29yEiAudGFpbHJhY2UudjEuRGVsZXRlQ3Vyc29yUmVxdWVzdBohLnRhaWxyYWNlLnYxLkRlbGV0ZUN1cnNvclJlc3BvbnNlElkKDlJlY2VpdmVSZWNvcmRzEiIudGFpbHJhY2UudjEuUmVjZWl2ZVJlY29yZHNSZXF1ZXN0GiMudGFpbHJhY2UudjEuUmVjZWl2ZVJlY29yZHNSZXNwb25zZRJlChJBY2tub3dsZWRnZVJlY29yZHMSJi50YWlscmFjZS52MS5BY2tub3dsZWRnZVJlY29yZHNSZXF1ZXN0GicudGFpbHJhY2UudjEuQWNrbm93bGVkZ2VSZWNvcmRzUmVzcG9uc2USWQoOUmVsZWFzZVJlY29yZHMSIi50YWlscmFjZS52MS5SZWxlYXNlUmVjb3Jkc1JlcXVlc3QaIy50YWlscmFjZS52MS5SZWxlYXNlUmVjb3Jkc1Jlc3BvbnNlElAKC0V4dGVuZExlYXNlEh8udGFpbHJhY2UudjEuRXh0ZW5kTGVhc2VSZXF1ZXN0GiAudGFpbHJhY2UudjEuRXh0ZW5kTGVhc2VSZXNwb25zZRJHCghTZXRHcm91cBIcLnRhaWxyYWNlLnYxLlNldEdyb3VwUmVxdWVzdBodLnRhaWxyYWNlLnYxLlNldEdyb3VwUmVzcG9uc2USTAoIR2V0R3JvdXASHC50YWlscmFjZS52MS5HZXRHcm91cFJlcXVlc3QaHS50YWlscmFjZS52MS5HZXRHcm91cFJlc3BvbnNlIgOQAgESUgoKTGlzdEdyb3VwcxIeLnRhaWxyYWNlLnYxLkxpc3RHcm91cHNSZXF1ZXN0Gh8udGFpbHJhY2UudjEuTGlzdEdyb3Vwc1Jlc3BvbnNlIgOQAgESUAoLRGVsZXRlR3JvdXASHy50YWlscmFjZS52MS5EZWxldGVHcm91cFJlcXVlc3QaIC50YWlscmFjZS52MS5EZWxldGVHcm91cFJlc3BvbnNlQjoKD2NvbS50YWlscmFjZS52MUINQ29uc3VtZXJQcm90b1ABWhZ0YWlscmFjZS92MTt0YWlscmFjZXYxYgZwcm90bzM", [file_google_protobuf_timestamp, file_tailrace_v1_record, file_tailrace_v1_stream]);
 
 /**
  * A named position in a stream.
@@ -406,21 +408,21 @@ export const DeleteCursorResponseSchema: GenMessage<DeleteCursorResponse> = /*@_
  */
 export type ReceiveRecordsRequest = Message<"tailrace.v1.ReceiveRecordsRequest"> & {
   /**
-   * Name of the stream.
+   * Name of the stream, or the pattern of a subscription with `pull`.
    *
    * @generated from field: string stream = 1;
    */
   stream: string;
 
   /**
-   * Receive only if the stream still has this id. Absent: any stream of this name.
+   * Receive only if the stream still has this id. Absent: any stream of this name. Must be absent with a pattern.
    *
    * @generated from field: optional uint64 stream_id = 2;
    */
   streamId?: bigint | undefined;
 
   /**
-   * Name of the group: 1 to 255 characters from [a-zA-Z0-9._/-].
+   * Name of the group: 1 to 255 characters from [a-zA-Z0-9._/-]. With a pattern, the name of the subscription.
    *
    * @generated from field: string group = 3;
    */
@@ -435,6 +437,7 @@ export type ReceiveRecordsRequest = Message<"tailrace.v1.ReceiveRecordsRequest">
 
   /**
    * Maximum bytes of records; 0 means 1 MiB; at most 4 MiB (`read_max_bytes`). A larger first record is returned alone.
+   * A lease on a pattern has at most 1 MiB.
    *
    * @generated from field: uint32 max_bytes = 5;
    */
@@ -442,14 +445,16 @@ export type ReceiveRecordsRequest = Message<"tailrace.v1.ReceiveRecordsRequest">
 
   /**
    * How long to wait if there is nothing to lease, in milliseconds; 0: don't wait; at most 30,000 (`read_max_wait_ms`).
-   * When the wait ends, the call succeeds with no records.
+   * When the wait ends, the call succeeds with no records. On a pattern, the wait ends after 5,000 at the latest, and
+   * an empty response doesn't prove that all records are done: see the subscription's `lag`.
    *
    * @generated from field: uint32 wait_ms = 6;
    */
   waitMs: number;
 
   /**
-   * Length of the lease, in milliseconds: 1,000 to 43,200,000 (12 hours). 0: the group's setting.
+   * Length of the lease, in milliseconds: 1,000 to 43,200,000 (12 hours). 0: the group's setting, or the subscription's
+   * `timeout_ms`.
    *
    * @generated from field: uint32 lease_ms = 7;
    */
@@ -485,14 +490,14 @@ export const ReceiveRecordsRequestSchema: GenMessage<ReceiveRecordsRequest> = /*
  */
 export type ReceiveRecordsResponse = Message<"tailrace.v1.ReceiveRecordsResponse"> & {
   /**
-   * The leased records, in offset order. No two have the same key, and their offsets may have gaps.
+   * The leased records, in offset order. Unless they are `ordered`, no two have the same key. Their offsets may have gaps.
    *
    * @generated from field: repeated tailrace.v1.ReceivedRecord records = 1;
    */
   records: ReceivedRecord[];
 
   /**
-   * Id of the stream.
+   * Id of the stream. On a pattern, 0 if nothing was leased.
    *
    * @generated from field: uint64 stream_id = 2;
    */
@@ -514,13 +519,14 @@ export type ReceiveRecordsResponse = Message<"tailrace.v1.ReceiveRecordsResponse
 
   /**
    * True if the stream is closed, and the group has acknowledged all its records. Such a call doesn't wait.
+   * Never true on a pattern.
    *
    * @generated from field: bool finished = 5;
    */
   finished: boolean;
 
   /**
-   * Id of the group. A group that is deleted and created again gets another id. 0: not known.
+   * Id of the group or subscription. One that is deleted and created again gets another id. 0: not known.
    *
    * @generated from field: uint64 group_id = 6;
    */
@@ -533,6 +539,30 @@ export type ReceiveRecordsResponse = Message<"tailrace.v1.ReceiveRecordsResponse
    * @generated from field: bool alone = 7;
    */
   alone: boolean;
+
+  /**
+   * On a pattern, the name of the stream that has the records. For replayed dead letters, that is the dead-letter
+   * stream. Empty if nothing was leased, or if the request names a stream.
+   *
+   * @generated from field: string stream = 8;
+   */
+  stream: string;
+
+  /**
+   * True if the subscription orders by stream. Process the records one after the other. If one fails, release it, and
+   * release the later ones as `undelivered`. The stream has no other lease until this one has ended.
+   *
+   * @generated from field: bool ordered = 9;
+   */
+  ordered: boolean;
+
+  /**
+   * Set if the only record stands for the close of the stream, which a subscription delivers only if its `events` say
+   * so. The record's offset is the stream's end. Acknowledge or release it like any other.
+   *
+   * @generated from field: optional tailrace.v1.CloseReason close_reason = 10;
+   */
+  closeReason?: CloseReason | undefined;
 };
 
 /**
@@ -591,14 +621,15 @@ export const ReceivedRecordSchema: GenMessage<ReceivedRecord> = /*@__PURE__*/
  */
 export type AcknowledgeRecordsRequest = Message<"tailrace.v1.AcknowledgeRecordsRequest"> & {
   /**
-   * Name of the stream.
+   * Name of the stream, or the pattern, as in ReceiveRecords.
    *
    * @generated from field: string stream = 1;
    */
   stream: string;
 
   /**
-   * Only if the stream still has this id, which ReceiveRecords returns. Absent: any stream of this name.
+   * Only if the stream still has this id, which ReceiveRecords returns. Absent: any stream of this name. Required with
+   * a pattern. If that stream was deleted, all offsets are lost.
    *
    * @generated from field: optional uint64 stream_id = 2;
    */
@@ -663,14 +694,14 @@ export const AcknowledgeRecordsResponseSchema: GenMessage<AcknowledgeRecordsResp
  */
 export type ReleaseRecordsRequest = Message<"tailrace.v1.ReleaseRecordsRequest"> & {
   /**
-   * Name of the stream.
+   * Name of the stream, or the pattern, as in ReceiveRecords.
    *
    * @generated from field: string stream = 1;
    */
   stream: string;
 
   /**
-   * Only if the stream still has this id. Absent: any stream of this name.
+   * As in AcknowledgeRecords. With `receive_id`, a pattern needs none.
    *
    * @generated from field: optional uint64 stream_id = 2;
    */
@@ -773,14 +804,14 @@ export const ReleaseRecordsResponseSchema: GenMessage<ReleaseRecordsResponse> = 
  */
 export type ExtendLeaseRequest = Message<"tailrace.v1.ExtendLeaseRequest"> & {
   /**
-   * Name of the stream.
+   * Name of the stream, or the pattern, as in ReceiveRecords.
    *
    * @generated from field: string stream = 1;
    */
   stream: string;
 
   /**
-   * Only if the stream still has this id. Absent: any stream of this name.
+   * As in AcknowledgeRecords.
    *
    * @generated from field: optional uint64 stream_id = 2;
    */
@@ -1292,6 +1323,11 @@ export const DeleteGroupResponseSchema: GenMessage<DeleteGroupResponse> = /*@__P
  * it after processing. An unacknowledged record is redelivered when its lease expires. For each key, only the first
  * unacknowledged record is leased, so records with the same key are processed in order, one at a time.
  *
+ * Workers can also share all streams of a pattern, such as `orders/*`. Create a subscription with `pull` (see
+ * PushService). Then call ReceiveRecords, AcknowledgeRecords, ReleaseRecords and ExtendLease with the subscription's
+ * pattern as `stream`, and its name as `group`. Each call needs the permission `read` on the whole pattern. It fails
+ * with NOT_FOUND and reason SUBSCRIPTION_NOT_FOUND if there is no such subscription.
+ *
  * @generated from service tailrace.v1.ConsumerService
  */
 export const ConsumerService: GenService<{
@@ -1348,6 +1384,7 @@ export const ConsumerService: GenService<{
   },
   /**
    * Leases records to a worker. If the group doesn't exist, it is created and starts at the first record of the stream.
+   * On a pattern, it creates nothing, and leases records of one stream. Use several calls at once for more streams.
    *
    * @generated from rpc tailrace.v1.ConsumerService.ReceiveRecords
    */

@@ -1,7 +1,8 @@
 /**
  * Follows the guide, and compares the output of its commands. test/browser/docs.test.ts runs its web application,
- * test/examples/offline-chat.test.ts its offline chat, test/cluster/recovery/page-commands.test.ts its cluster on
- * several hosts, and test/cluster/deploy/fly*.test.ts its Fly.io setup.
+ * test/examples/offline-chat.test.ts its offline chat, test/browser/generated-clients.test.ts its generated clients,
+ * test/cluster/recovery/page-commands.test.ts its cluster on several hosts,
+ * and test/cluster/deploy/fly*.test.ts its Fly.io setup.
  */
 
 import assert from "node:assert/strict";
@@ -28,6 +29,7 @@ test("these tests know every page of the guide", () => {
       "document",
       "first-steps",
       "fly",
+      "grpc",
       "install",
       "offline",
       "operations",

@@ -4,8 +4,10 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"io"
 	"net/url"
+	"slices"
 	"time"
 
 	pb "example.com/tailrace/gen/tailrace/v1"
@@ -14,19 +16,31 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 )
 
 const (
-	answerTimeout = 10 * time.Second
-	retryPause    = 100 * time.Millisecond
+	// A frozen node keeps its connections open, so the client leaves a node that is silent for this long.
+	silenceMax = 3 * time.Second
+	// An idle tail gets a heartbeat, and a worker an empty response, after this time.
+	heartbeatMs = 1000
+	retryPause  = 100 * time.Millisecond
 )
+
+var errSilent = status.Errorf(codes.DeadlineExceeded, "the node was silent for %v", silenceMax)
 
 // Client calls one node of a cluster, and another one if that fails. It is not safe for concurrent use.
 type Client struct {
+	// NewToken returns an access token or a JWT. It is called before the first request, and whenever a node rejects the
+	// token, which also ends a tail. Nil: requests have no token.
+	NewToken func(context.Context) (string, error)
+
+	token string
+	// True until a node has accepted the token. If it is rejected before that, another one wouldn't help.
+	isTokenNew  bool
 	nodes       []string
 	node        string
-	tries       int
 	connections map[string]*grpc.ClientConn
 	producers   map[string]*pb.Producer
 }
@@ -65,10 +79,8 @@ func (c *Client) Append(ctx context.Context, stream string, record *pb.Record) (
 		Routing: pb.Routing_ROUTING_REFUSE,
 	}
 	var response *pb.AppendResponse
-	err := c.call(ctx, func(log pb.LogServiceClient) (err error) {
-		ctx, cancel := context.WithTimeout(ctx, answerTimeout)
-		defer cancel()
-		response, err = log.Append(ctx, request)
+	err := c.unary(ctx, func(ctx context.Context, node *grpc.ClientConn) (err error) {
+		response, err = pb.NewLogServiceClient(node).Append(ctx, request)
 		return err
 	})
 	if err != nil {
@@ -82,17 +94,27 @@ func (c *Client) Append(ctx context.Context, stream string, record *pb.Record) (
 }
 
 // Tail calls handle for each record from an offset on, and waits for new ones, until the stream is closed, handle
-// returns an error or the context ends. After a lost connection it continues with the next record.
+// returns an error or the context ends. After a lost connection or an expired token it continues with the next record.
 func (c *Client) Tail(ctx context.Context, stream string, offset uint64, handle func(uint64, *pb.Record) error) error {
-	return c.call(ctx, func(log pb.LogServiceClient) error {
-		ctx, cancel := context.WithCancel(ctx)
-		defer cancel()
-		start := &pb.TailStart{Stream: stream, Start: &pb.Position{At: &pb.Position_Offset{Offset: offset}}}
-		tail, err := log.Tail(ctx, &pb.TailRequest{Streams: []*pb.TailStart{start}})
+	var streamID *uint64
+	var failure error
+	err := c.call(ctx, func(ctx context.Context, node *grpc.ClientConn) error {
+		ctx, cancel := context.WithCancelCause(ctx)
+		defer cancel(nil)
+		watchdog := time.AfterFunc(silenceMax, func() { cancel(errSilent) })
+		defer watchdog.Stop()
+		position := &pb.Position{At: &pb.Position_Offset{Offset: offset}}
+		starts := []*pb.TailStart{{Stream: stream, StreamId: streamID, Start: position}}
+		tail, err := pb.NewLogServiceClient(node).Tail(ctx, &pb.TailRequest{Streams: starts, HeartbeatMs: heartbeatMs})
 		for err == nil {
 			var frame *pb.TailResponse
 			if frame, err = tail.Recv(); err != nil {
 				break
+			}
+			watchdog.Stop()
+			c.isTokenNew = false
+			if heartbeat := frame.GetHeartbeat(); heartbeat != nil {
+				streamID = &heartbeat.StreamId
 			}
 			switch frame.GetEnd().GetReason() {
 			case pb.TailEndReason_TAIL_END_REASON_CLOSED:
@@ -101,14 +123,22 @@ func (c *Client) Tail(ctx context.Context, stream string, offset uint64, handle 
 				return errors.New("the stream was deleted")
 			}
 			for _, record := range frame.GetBatch().GetRecords() {
-				if err := handle(offset, record); err != nil {
-					return err
+				if failure = handle(offset, record); failure != nil {
+					return nil
 				}
 				offset++
 			}
+			watchdog.Reset(silenceMax)
+		}
+		if context.Cause(ctx) == errSilent {
+			return errSilent
 		}
 		return err
 	})
+	if err != nil {
+		return err
+	}
+	return failure
 }
 
 // ErrorDetail returns the details that the node attached to an error, or nil for connection and proxy errors.
@@ -121,38 +151,71 @@ func ErrorDetail(err error) *pb.ErrorDetail {
 	return nil
 }
 
+// unary is like call, and gives each try a deadline.
+func (c *Client) unary(ctx context.Context, request func(context.Context, *grpc.ClientConn) error) error {
+	return c.call(ctx, func(ctx context.Context, node *grpc.ClientConn) error {
+		ctx, cancel := context.WithTimeout(ctx, silenceMax)
+		defer cancel()
+		return request(ctx, node)
+	})
+}
+
 // call retries a request until it succeeds, or fails with an error that any other node would return too.
-func (c *Client) call(ctx context.Context, request func(pb.LogServiceClient) error) error {
+func (c *Client) call(ctx context.Context, request func(context.Context, *grpc.ClientConn) error) error {
 	for {
-		log, err := c.log()
-		if err == nil {
-			err = request(log)
-		}
-		if err == nil || !isPassing(err) {
+		node, err := c.connection()
+		if err != nil {
 			return err
 		}
-		if leader := ErrorDetail(err).GetLeader().GetUrl(); leader != "" {
-			c.node = leader
-		} else {
-			c.tries++
-			c.node = c.nodes[c.tries%len(c.nodes)]
+		authorized, err := c.withToken(ctx)
+		if err != nil {
+			return err
+		}
+		err = request(authorized, node)
+		detail := ErrorDetail(err)
+		switch code := status.Code(err); {
+		case err == nil:
+			c.isTokenNew = false
+			return nil
+		case code == codes.Unauthenticated && c.NewToken != nil:
+			c.token = ""
+			if c.isTokenNew {
+				return err
+			}
+		case detail.GetLeader().GetUrl() != "":
+			c.node = detail.GetLeader().GetUrl()
+		case code == codes.ResourceExhausted && detail.GetRetryAfterMs() > 0:
+		// A node that stops ends tails with EOF.
+		case code == codes.Unavailable || code == codes.DeadlineExceeded || err == io.EOF:
+			c.node = c.nodes[(slices.Index(c.nodes, c.node)+1)%len(c.nodes)]
+			// The token may expire during the outage.
+			c.isTokenNew = false
+		default:
+			return err
 		}
 		select {
-		case <-time.After(retryPause):
+		case <-time.After(max(retryPause, time.Duration(detail.GetRetryAfterMs())*time.Millisecond)):
 		case <-ctx.Done():
 			return err
 		}
 	}
 }
 
-// isPassing reports whether the connection failed or the node can't serve the request now. A node that stops ends tails
-// with EOF.
-func isPassing(err error) bool {
-	code := status.Code(err)
-	return err == io.EOF || code == codes.Unavailable || code == codes.DeadlineExceeded
+func (c *Client) withToken(ctx context.Context) (context.Context, error) {
+	if c.NewToken == nil {
+		return ctx, nil
+	}
+	if c.token == "" {
+		token, err := c.NewToken(ctx)
+		if err != nil {
+			return nil, fmt.Errorf("cannot get a token: %w", err)
+		}
+		c.token, c.isTokenNew = token, true
+	}
+	return metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+c.token), nil
 }
 
-func (c *Client) log() (pb.LogServiceClient, error) {
+func (c *Client) connection() (*grpc.ClientConn, error) {
 	connection := c.connections[c.node]
 	if connection == nil {
 		address, err := url.Parse(c.node)
@@ -163,7 +226,7 @@ func (c *Client) log() (pb.LogServiceClient, error) {
 		if address.Scheme == "https" {
 			security = credentials.NewTLS(nil)
 		}
-		// Without pings, a tail doesn't notice that its node has lost power.
+		// Pings replace a connection whose node has lost power.
 		pings := grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 20 * time.Second, Timeout: 10 * time.Second})
 		connection, err = grpc.NewClient(address.Host, grpc.WithTransportCredentials(security), pings)
 		if err != nil {
@@ -171,5 +234,5 @@ func (c *Client) log() (pb.LogServiceClient, error) {
 		}
 		c.connections[c.node] = connection
 	}
-	return pb.NewLogServiceClient(connection), nil
+	return connection, nil
 }

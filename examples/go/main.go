@@ -1,4 +1,4 @@
-// Command tailrace appends lines to a stream, and follows streams.
+// Command tailrace appends lines to a stream, follows streams, and works on a pattern.
 package main
 
 import (
@@ -7,8 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/signal"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	pb "example.com/tailrace/gen/tailrace/v1"
@@ -17,7 +19,8 @@ import (
 
 const usage = `usage:
   go run . append STREAM             append each line of the input
-  go run . tail STREAM OFFSET [END]  print records, and wait for more`
+  go run . tail STREAM OFFSET [END]  print records, and wait for more
+  go run . work PATTERN NAME         share the records of many streams with other workers`
 
 const appendTimeout = time.Minute
 
@@ -30,6 +33,13 @@ func main() {
 	}
 	client := NewClient(strings.Split(nodes, ","))
 	defer client.Close()
+	if file := os.Getenv("TAILRACE_TOKEN_FILE"); file != "" {
+		// Something else keeps this file fresh, as Kubernetes does. Your program might ask its identity provider.
+		client.NewToken = func(context.Context) (string, error) {
+			token, err := os.ReadFile(file)
+			return strings.TrimSpace(string(token)), err
+		}
+	}
 	if err := run(client, os.Args[1:]); err != nil {
 		fmt.Fprintln(os.Stderr, explain(err))
 		os.Exit(1)
@@ -44,6 +54,10 @@ func run(client *Client, args []string) error {
 		return printRecords(client, args[1], args[2], "0")
 	case len(args) == 4 && args[0] == "tail":
 		return printRecords(client, args[1], args[2], args[3])
+	case len(args) == 3 && args[0] == "work":
+		ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+		defer stop()
+		return client.Work(ctx, args[1], args[2], handleRecord)
 	}
 	return errors.New(usage)
 }
@@ -81,6 +95,19 @@ func printRecords(client *Client, stream, from, to string) error {
 	if err == errEnd {
 		return nil
 	}
+	return err
+}
+
+// handleRecord is a stand-in for real work, with two kinds of failure.
+func handleRecord(_ context.Context, stream string, received *pb.ReceivedRecord) error {
+	value := string(received.GetRecord().GetValue())
+	switch {
+	case strings.HasPrefix(value, "fail"):
+		return errors.New("the record asks for an error")
+	case strings.HasPrefix(value, "crash"), strings.HasPrefix(value, "poison"):
+		panic("the record asks for a crash")
+	}
+	_, err := fmt.Printf("%s %d %s\n", stream, received.GetOffset(), value)
 	return err
 }
 

@@ -1,5 +1,6 @@
 import { downloads } from "../tools/downloads.ts";
 import { testExample } from "./support/example.ts";
+import { goVariables } from "./support/go-program.ts";
 
 const download = downloads.goExample;
 
@@ -7,6 +8,7 @@ testExample({
   language: "Go",
   folder: "go",
   download,
-  variables: { GOMODCACHE: download.path("modules"), GOPROXY: "off" },
+  variables: goVariables,
+  hasDeadlines: true,
   program: "go run .",
 });

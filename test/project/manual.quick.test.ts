@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { anchorsOf, commandLinesOf, pages, read, spansOf } from "../support/doc-pages.ts";
 
-const guidePagesMax = 13;
-const guideWordsMax = 12_000;
+const guidePagesMax = 14;
+const guideWordsMax = 12_700;
 
 /** The alerts of release 1e7a800. Each prints `docs/runbook.md#` and its name in lower case. */
 const releasedAlerts = [

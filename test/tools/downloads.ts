@@ -93,7 +93,11 @@ export const downloads = {
     what: "the Go modules of examples/go",
     needs: ["go"],
     files: filesIn("examples/go", ["go.mod", "go.sum"]),
-    script: 'GOMODCACHE="$PWD/modules" go mod download -modcacherw',
+    script:
+      'export GOMODCACHE="$PWD/modules" GOFLAGS=-modcacherw && go mod download && ' +
+      `mkdir guide && cd guide && go mod init guide && ${read("docs/guide/grpc.md")
+        .match(/^go get .*/gm)
+        ?.join(" && ")}`,
   }),
   pythonExample: new Download("python-example", {
     what: "the Python packages of examples/python-grpc",

@@ -32,6 +32,8 @@ export interface Example {
   readonly program: string;
   /** Runs its worker, if it has one. */
   readonly worker?: string;
+  /** Whether it leaves a frozen node within seconds. */
+  readonly hasDeadlines?: boolean;
 }
 
 /** Compilations take a while. */
@@ -39,7 +41,8 @@ const timeout = 300_000;
 const stream = "lines";
 const linesPerLeader = 50;
 
-export function testExample({ language, folder, download, variables, program, worker }: Example): void {
+export function testExample({ language, folder, download, variables, program, worker, hasDeadlines }: Example): void {
+  const signals = [...(hasDeadlines ? ["SIGSTOP"] : []), "SIGKILL", "SIGTERM"];
   const options = { timeout, ...needs(download), ...needsPrograms(...download.recipe.needs) };
   const cwd = `${examples}/${folder}`;
   const data = temporaryFolder();
@@ -108,7 +111,7 @@ export function testExample({ language, folder, download, variables, program, wo
       await tailrace.stream(stream, { codec: text }).append("line 0");
       const leader = await leaderOf(urls());
       const others = urls().filter((url) => url !== leader);
-      const linesMax = lines + 3 * linesPerLeader;
+      const linesMax = lines + (signals.length + 1) * linesPerLeader;
       const tail = start(`tail ${stream} 0 ${linesMax}`, [leader, ...others]);
       // The appender knows only a follower, so it has to take the leader's address from errors.
       const append = start(`append ${stream}`, others.slice(1));
@@ -123,11 +126,12 @@ export function testExample({ language, folder, download, variables, program, wo
 
       send();
       await areRead();
-      for (const signal of ["SIGKILL", "SIGTERM"] as const) {
+      for (const signal of signals) {
         const number = urls().indexOf(await leaderOf(urls())) + 1;
+        const pid = Number(fs.readFileSync(`${data}/n${number}.pid`, "utf8"));
         send();
-        process.kill(Number(fs.readFileSync(`${data}/n${number}.pid`, "utf8")), signal);
-        await areRead();
+        process.kill(pid, signal);
+        await areRead().finally(() => signal === "SIGSTOP" && process.kill(pid, "SIGCONT"));
         await until(async () => (await Promise.all(urls().map(isReady))).every((ready) => ready));
       }
       append.child.stdin.end();

@@ -56,6 +56,27 @@ test("the end of a forwarded call's first attempt doesn't undo the lease of its 
   assert.deepEqual([recordsOf(await retry.pulled).length, await other.pulled], [1, "nothing"]);
 });
 
+test("an acknowledgement frees its key at whichever step of a running round it arrives", async () => {
+  const world = await start(false);
+  for (let ticks = 0; ticks < 100; ticks += 5) {
+    await world.append(`orders/${ticks}`, "k:1");
+    const first = receive(world);
+    await world.pass(0);
+    const pulled = await first.pulled;
+    assert.ok(typeof pulled !== "string");
+    await world.append(`orders/${ticks}`, "k:2");
+    const second = receive(world);
+    for (let left = ticks; left > 0; left--) await Promise.resolve();
+    void dispatcherOf(world).changeLease(pulled.stream.streamId, (group) =>
+      acknowledgeRecords(group, pulled.delivery.leaseId, [0]),
+    );
+    await world.pass(0);
+    second.cancel();
+    assert.deepEqual(recordsOf(await second.pulled), [{ offset: 1, deliveries: 1, value: "k:2" }], `${ticks} ticks`);
+    await world.streams.delete(`orders/${ticks}`);
+  }
+});
+
 test("a stream that can't be read delays neither an outcome nor the end of a call", async () => {
   const world = await start(false);
   await world.append("orders/a", "1", "2");

@@ -79,6 +79,22 @@ describe("the console's subscriptions", ifChromium, () => {
     return secret;
   }
 
+  test("shows the lag of one for workers, and offers no setting of a webhook", { timeout }, async () => {
+    await secured.admin(PushService).setSubscription({ name: "jobs", streams: "jobs/*", pull: true });
+    await append("jobs/1");
+    await open("subscriptions/jobs", async (page) => {
+      await shows(page, "workers pull the records");
+      await page.locator("dt:text-is('Lag') + dd").getByText("1").first().waitFor();
+      await button(page, "Edit").click();
+      await field(page, "Timeout").fill("2m");
+      const absent = [button(page, "Rotate secret"), field(page, "URL"), field(page, "Batch"), field(page, "Headers")];
+      assert.deepEqual(await Promise.all(absent.map((control) => control.count())), [0, 0, 0, 0]);
+      await submit(page);
+      await shows(page, "120 s");
+    });
+    await secured.admin(PushService).deleteSubscription({ name: "jobs" });
+  });
+
   test("creates, edits, rotates and deletes one, and shows each secret once", { timeout }, async () => {
     await using endpoint = await startPushReceiver();
     await open("subscriptions", async (page) => {

@@ -79,7 +79,7 @@ function problemsIn(args: string): string[] {
   while (command.commands.length > 0 && /^[a-z]/.test(words[0] ?? "")) {
     const parent = command;
     for (const name of words.shift()?.split("\\|") ?? []) {
-      const child = parent.commands.find((each) => each.name() === name);
+      const child = parent.commands.find((each) => [each.name(), ...each.aliases()].includes(name));
       if (child === undefined) return [`unknown command ${name}`];
       command = child;
     }

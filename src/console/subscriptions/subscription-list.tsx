@@ -99,6 +99,9 @@ function PushOff(): VNode {
           label="the commands"
           text={"openssl rand -base64 32 > push.key\ntailrace serve --push-key push.key"}
         />
+        <p>
+          Workers need no key: <code>tailrace subscriptions set NAME 'orders/*' --pull</code>
+        </p>
       </Empty>
     </Card>
   );

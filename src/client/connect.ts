@@ -19,7 +19,14 @@ import { PrefixFollower, type PrefixReadOptions } from "./read/prefix-follower.t
 import { RecordReader, type StoredRecord } from "./read/stored-record.ts";
 import { descriptionOf, type StreamOptions, settingsOf } from "./settings.ts";
 import { PageStream, type StreamContext } from "./stream.ts";
-import { type BatchWorkOptions, type LeasedRecord, runWorker, type WorkOptions } from "./work/worker.ts";
+import { invalidWork } from "./work/group-setup.ts";
+import {
+  type BatchWorkOptions,
+  type LeasedRecord,
+  type PatternWorkOptions,
+  runWorker,
+  type WorkOptions,
+} from "./work/worker.ts";
 
 /**
  * Returns a client. It connects at the first request.
@@ -108,6 +115,41 @@ export class Tailrace extends PageClient {
       await committer?.end();
     }
   }
+
+  /**
+   * Shares the records of all streams that match the pattern with the other workers of a subscription, until the signal
+   * aborts. Creates the subscription if it is missing. Each record is delivered at least once, and is acknowledged when
+   * `work` resolves. If `work` throws, the record is delivered again after a growing delay.
+   * @param pattern A prefix followed by `*`, such as `orders/*`. Streams that are created later are included.
+   * @param name The subscription's name, which is unique in the cluster.
+   * @throws {RequestError}
+   */
+  work<Out = Uint8Array>(
+    pattern: string,
+    name: string,
+    work: (records: LeasedRecord<Out>[]) => unknown,
+    options: PatternWorkOptions & Pick<BatchWorkOptions, "batchSize"> & { readonly codec?: Codec<never, Out> },
+  ): Promise<void>;
+  work<Out = Uint8Array>(
+    pattern: string,
+    name: string,
+    work: (record: LeasedRecord<Out>) => unknown,
+    options: PatternWorkOptions & { readonly codec?: Codec<never, Out> },
+  ): Promise<void>;
+  async work(
+    pattern: string,
+    name: string,
+    work: (input: never) => unknown,
+    options: PatternWorkOptions & { readonly codec?: Codec<never, unknown> },
+  ): Promise<void> {
+    if (!pattern.endsWith("*"))
+      throw invalidWork(pattern, "it doesn't end with *", "For one stream, call stream(name).work()");
+    if (options?.order !== "stream" && options?.order !== "key") throw new TypeError('order must be "stream" or "key"');
+    const context = this.contextOf(pattern, { codec: options.codec ?? bytes });
+    checkOpen(context.closing, `work on "${pattern}"`);
+    const client = this.servicesOf(pattern.slice(0, -1));
+    await context.working.add(runWorker({ ...context, client, subscription: options }, name, work, options));
+  }
 }
 
 /** Absent settings are copied from the source. */
@@ -179,6 +221,8 @@ export class Stream<In, Out = In> extends PageStream<In, Out> {
   async work(group: string, work: (input: never) => unknown, options: WorkOptions = {}): Promise<void> {
     const context = PageStream.contextOf(this);
     checkOpen(context.closing, `work on "${this.name}"`);
+    // A node would take such a name for a pattern.
+    if (this.name.endsWith("*")) throw invalidWork(this.name, "it is a pattern", "Call work() on the client");
     await context.working.add(runWorker(context, group, work, options));
   }
 }

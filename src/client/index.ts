@@ -63,4 +63,4 @@ export type { Connection } from "./transport/connection.ts";
 export { nearest, type PickedCall, type Picker, type ReachableNode } from "./transport/picker.ts";
 export { clusterNodes, type FoundNode, type Resolver } from "./transport/resolver.ts";
 export { PermanentError, WorkError, type WorkErrorKind } from "./work/work-errors.ts";
-export type { BatchWorkOptions, LeasedRecord, WorkOptions } from "./work/worker.ts";
+export type { BatchWorkOptions, LeasedRecord, PatternWorkOptions, WorkOptions } from "./work/worker.ts";

@@ -33,9 +33,9 @@ test("a page that appends and follows loads less than 55 KB, and no server-only 
   }
 });
 
-test("the full client takes less than 65 KB", { timeout: 60_000 }, () => {
+test("the full client takes less than 67 KB", { timeout: 60_000 }, () => {
   const bytes = gzipSync(bundlePage(folder, 'export { connect, json } from "tailrace/client";')).length;
-  assert.ok(bytes < 65_000, `${bytes} bytes`);
+  assert.ok(bytes < 67_000, `${bytes} bytes`);
 });
 
 test("a function that receives pushes loads less than 3 KB", { timeout: 60_000 }, () => {

@@ -19,7 +19,7 @@ const pageOf = (name: string) => fs.readFileSync(new URL(`../../docs/reference/$
 const blocksOf = (page: string) => [...page.matchAll(/```(\w+)\n(.*?)```/gs)].map(([, , code = ""]) => code);
 const [first = "", once, piped, fenced, managed, listed, ...moreWriting] = blocksOf(pageOf("client.md"));
 const [lastTen, cursor, prefix, ...moreReading] = blocksOf(pageOf("client-reading.md"));
-const [worker, batches, ...moreWorkers] = blocksOf(pageOf("client-workers.md"));
+const [worker, pattern, batches, ...moreWorkers] = blocksOf(pageOf("client-workers.md"));
 const [overHttp2, overGrpc, stockClient, ...moreRuntimes] = blocksOf(pageOf("client-runtimes.md"));
 const consumers = pageOf("consumers.md");
 
@@ -84,6 +84,8 @@ test("a follower of a prefix gets the records", async () => {
   await connect(node.url).stream("orders/eu", { codec: json() }).append(1);
   await assertPrints([beginning, prefix], ["orders/eu 1"]);
 });
+
+test("a worker of a pattern gets the records", () => assertPrints([beginning, pattern], ["orders/eu 1"]));
 
 test("a table is folded and saved", async () => {
   await connect(node.url).stream("prices", { codec: json() }).append(3, { key: "tea" });

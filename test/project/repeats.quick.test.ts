@@ -28,9 +28,10 @@ test("the Python client repeats only what the table allows, with the same guards
   const folder = path.join(root, "clients/python/src/tailrace");
   const textOf = (file: string) => fs.readFileSync(path.join(folder, file), "utf8");
   const rows = [...textOf("_repeats.py").matchAll(/"\w+Service\/(\w+)": "(\w*)"/g)];
+  const sentOnce = /SENT_ONCE = \((.*?)\)/s.exec(textOf("_repeats.py"))?.[1] ?? "";
   for (const [, name = "", guard] of rows) {
     const [way, ...guards] = repeats[name] ?? [Way.once];
-    assert.deepEqual([name, way !== Way.once, guards.join()], [name, true, guard]);
+    assert.deepEqual([name, way !== Way.once, guards.join()], [name, !sentOnce.includes(`/${name}"`), guard]);
   }
   const files = fs.readdirSync(folder, { recursive: true, encoding: "utf8" }).filter((file) => file.endsWith(".py"));
   const called = files.flatMap((file) => [...textOf(file).matchAll(/"\w+Service\/(\w+)"/g)].map(([, name]) => name));

@@ -59,6 +59,15 @@ except tailrace.InvalidRequestError as error:
     assert (await contents(client.stream("orders")))[0] == ['{"id": 7}', *"a" * 100, "b", "b"]
 
 
+async def test_the_worker(client, capsys):
+    names, _ = run("run_worker")
+    await client.stream("orders/7").append("12")
+    working = asyncio.create_task(names["run_worker"](client))
+    await until(lambda: working.done() or capsys.readouterr().out == "orders/7 0 12\n")
+    assert working.cancel(), working.result()
+    await asyncio.wait([working])
+
+
 def test_the_token(cluster):
     names, _ = run("sign_token", user="a|1", key=(cluster.folder / "keys/backend.key").read_text())
     assert (names["prefix"], names["token"].count(".")) == ("users/a_7C1/", 2)

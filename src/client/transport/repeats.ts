@@ -67,7 +67,7 @@ export const repeats: Readonly<Record<string, readonly [Way, ...Guard[]]>> = {
   DeleteCursor: [once, "stamp"],
   // A worker undoes a failed call, and makes a new one.
   ReceiveRecords: [once, "stamp"],
-  AcknowledgeRecords: [race],
+  AcknowledgeRecords: [move],
   ReleaseRecords: [repeat],
   ExtendLease: [race],
   SetGroup: [repeat, "stamp"],

@@ -8,6 +8,7 @@
 import type { CallOptions } from "@connectrpc/connect";
 import type { ReceiveRecordsResponse } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
 import type { NodeClient } from "../common/client.ts";
+import { type RequestError, toRequestError } from "../common/errors.ts";
 import { changeMaxMs, pause, whenAnswered } from "../common/retry.ts";
 
 /** How often the leases are checked. */
@@ -25,8 +26,11 @@ export const startMicrotasks = 12;
 
 export interface LeasesContext {
   readonly client: NodeClient;
+  /** The name of a stream, or a pattern. */
   readonly stream: string;
   readonly group: string;
+  /** Whether a failed acknowledgement also fails the later ones of its lease, so that no record is repeated by itself. */
+  readonly isInOrder: boolean;
   /** Ends all requests. */
   readonly signal: AbortSignal;
   /** Called for a record that this worker no longer holds, unless it is being acknowledged or released. */
@@ -37,6 +41,8 @@ export interface LeasesContext {
 
 /** Records that were leased together. */
 interface Lease {
+  /** The stream of the records. Requests may name a pattern instead. */
+  readonly stream: string;
   readonly name: { stream: string; streamId: bigint; group: string; leaseId: bigint };
   readonly leaseMs: number;
   readonly open: Map<bigint, HeldRecord>;
@@ -50,6 +56,8 @@ interface Lease {
   /** Offsets for the next acknowledgement, and its lost offsets. */
   next?: { readonly offsets: bigint[]; readonly lost: Promise<bigint[]> } | undefined;
   acknowledging?: Promise<unknown>;
+  /** See `isInOrder`. */
+  failure?: RequestError;
   /** The releases that are not sent yet, by their options. */
   readonly releases: Map<string, { readonly offsets: bigint[]; readonly sent: Promise<void> }>;
 }
@@ -77,13 +85,14 @@ export class Leases {
   }
 
   /** @param sentAtMs When the request was sent. */
-  add({ records, streamId, leaseId, leaseMs }: ReceiveRecordsResponse, sentAtMs: number): HeldRecord[] {
-    const { stream, group } = this.#context;
+  add({ records, stream, streamId, leaseId, leaseMs }: ReceiveRecordsResponse, sentAtMs: number): HeldRecord[] {
+    const { group } = this.#context;
     // A response may have been waiting since the beginning of a stall.
     const renewedAtMs = this.#hasStalledSince(sentAtMs) ? sentAtMs : Date.now();
-    const name = { stream, streamId, group, leaseId };
+    const name = { stream: this.#context.stream, streamId, group, leaseId };
     const dueAtMs = renewedAtMs + leaseMs / 3;
     const lease: Lease = {
+      stream,
       name,
       leaseMs,
       open: new Map(),
@@ -145,7 +154,9 @@ export class Leases {
     if (lease.next === undefined) {
       const offsets: bigint[] = [];
       lease.next = { offsets, lost: this.#acknowledge(lease, offsets) };
-      lease.acknowledging = lease.next.lost.catch(() => {});
+      lease.acknowledging = lease.next.lost.catch((error: unknown) => {
+        if (this.#context.isInOrder) lease.failure = toRequestError(error);
+      });
     }
     lease.next.offsets.push(offset);
     try {
@@ -204,6 +215,7 @@ export class Leases {
     await lease.acknowledging;
     await gathered(offsets);
     lease.next = undefined;
+    if (lease.failure) throw lease.failure;
     const request = { ...lease.name, offsets };
     return (await this.#call((consumers, options) => consumers.acknowledgeRecords(request, options))).lostOffsets;
   }

@@ -17,6 +17,7 @@ from ._errors import (
 )
 from ._reader import Position, Reader, Record
 from ._tokens import Scope, encode_name, sign_token
+from ._worker import LeasedRecord, PermanentError, WorkError
 from ._writer import Writer
 
 __all__ = [
@@ -25,7 +26,9 @@ __all__ = [
     "CloseReason",
     "ConflictError",
     "InvalidRequestError",
+    "LeasedRecord",
     "LimitError",
+    "PermanentError",
     "PermissionDeniedError",
     "Position",
     "PositionError",
@@ -39,6 +42,7 @@ __all__ = [
     "StreamNotFoundError",
     "TailraceError",
     "UnavailableError",
+    "WorkError",
     "Writer",
     "encode_name",
     "sign_token",

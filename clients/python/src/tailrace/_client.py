@@ -3,7 +3,7 @@
 import contextlib
 import math
 import ssl
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from typing import Literal
@@ -13,12 +13,15 @@ from ._appends import Appends, bytes_of, records_of
 from ._errors import CloseReason, Json, StreamNotFoundError, close_reason_field, close_reason_of
 from ._nodes import Nodes, Token
 from ._reader import Reader, Start
+from ._subscription import set_up_subscription
+from ._worker import LeasedRecord, Worker, WorkOptions, default_retry_delay, log_error
 from ._writer import Writer
 
 Duration = float | timedelta
 """A number means seconds. Nodes count whole seconds, so it is rounded up."""
 
 _LIST_PAGE_STREAMS = 500
+_CONCURRENCY_MAX = 1_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,8 +78,76 @@ class Client:
                 return
             request["pageToken"] = page["nextPageToken"]
 
+    async def work(
+        self,
+        pattern: str,
+        name: str,
+        handler: Callable[[LeasedRecord], object],
+        *,
+        order: Literal["stream", "key"],
+        start: Literal["earliest", "latest"] = "earliest",
+        concurrency: int = 10,
+        lease: Duration | None = None,
+        retry_delay: Duration | Callable[[int], Duration] = default_retry_delay,
+        dead_letters: str | None = None,
+        deliveries_max: int | None = None,
+        stop_timeout: Duration = 10,
+        on_close: Callable[[str, CloseReason], object] | None = None,
+        on_error: Callable[[Exception, LeasedRecord], object] = log_error,
+    ) -> None:
+        """Shares the records of all streams that match the pattern with the other workers of a subscription.
+
+        Creates the subscription if it is missing, and runs until it is cancelled or the client closes. Each record is
+        delivered at least once. It is acknowledged when the handler returns, and delivered again if the handler raises.
+
+        Args:
+            pattern: A prefix followed by `*`, such as "orders/*".
+            name: The subscription's name, which is unique in the cluster.
+            order: Whether a record waits for all earlier ones of its stream, or only for those with its key.
+            start: Where a new subscription begins.
+            concurrency: How many handlers may run at once.
+            lease: Time until the records of a dead worker go to another. None means the subscription's setting.
+            retry_delay: Delay after a failure, or a function of `deliveries`. By default 1 s, doubling to 5 minutes.
+            dead_letters: The stream that gets a record after `deliveries_max` deliveries. It is created if missing.
+            stop_timeout: How long a stop waits for running handlers, before it cancels them.
+            on_close: A handler for the close of each stream, which follows its records.
+            on_error: Gets a handler's exception, or a `WorkError`. If it raises, so does `work`.
+        """
+        if not pattern.endswith("*"):
+            raise ValueError(f'Cannot work on {pattern!r}. Pass a prefix followed by *, such as "orders/*"')
+        if order not in ("stream", "key"):
+            raise ValueError(f'Cannot work in the order {order!r}. Pass "stream" or "key"')
+        if start not in ("earliest", "latest"):
+            raise ValueError(f'Cannot work from {start!r}. Pass "earliest" or "latest"')
+        if not isinstance(concurrency, int) or not 1 <= concurrency <= _CONCURRENCY_MAX:
+            raise ValueError(f"Cannot work with a concurrency of {concurrency!r}. Pass 1 to {_CONCURRENCY_MAX}")
+        delay_s = 0 if callable(retry_delay) else seconds_of(retry_delay)
+        options = WorkOptions(
+            pattern=pattern,
+            name=name,
+            handler=handler,
+            on_close=on_close,
+            is_in_order=order == "stream",
+            concurrency=concurrency,
+            lease_ms=math.ceil(seconds_of(lease or 0) * 1000),
+            retry_delay=lambda deliveries: seconds_of(retry_delay(deliveries)) if callable(retry_delay) else delay_s,
+            stop_timeout_s=seconds_of(stop_timeout),
+            on_error=on_error,
+        )
+        fixed = {
+            "name": name,
+            "streams": pattern,
+            "pull": True,
+            "order": f"PUSH_ORDER_{order.upper()}",
+            "events": "PUSH_EVENTS_BOTH" if on_close else "PUSH_EVENTS_RECORDS",
+            "from": "1970-01-01T00:00:00Z" if start == "earliest" else None,
+        }
+        settings = {"deadLetterStream": dead_letters, "deliveriesMax": deliveries_max}
+        await set_up_subscription(self._nodes, fixed, settings)
+        await Worker(self._nodes, options).run()
+
     async def aclose(self) -> None:
-        """Gives running appends, writers and chats 5 s to finish, then closes their streams as failed."""
+        """Stops workers. Gives appends, writers and chats 5 s to finish, then closes their streams as failed."""
         await self._nodes.aclose()
 
     async def __aenter__(self) -> "Client":

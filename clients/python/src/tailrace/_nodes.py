@@ -1,7 +1,7 @@
 """Calls a cluster by the Connect protocol, with JSON.
 
 All calls go to one node, which forwards them as needed. After a failure, they go to the node that has failed least
-recently. Every call is retried, with the guard that `_repeats.py` names for it.
+recently. Calls are retried as `_repeats.py` allows.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ import httpx
 
 from ._connections import Connections, Post
 from ._errors import AuthenticationError, Json, TailraceError, UnavailableError, error_in, is_overload
-from ._repeats import GUARDS, NO_STAMP, STAMP_HEADER, STAMP_TRIES_MAX, UNKNOWN_STREAM_ID
+from ._repeats import GUARDS, NO_STAMP, SENT_ONCE, STAMP_HEADER, STAMP_TRIES_MAX, UNKNOWN_STREAM_ID
 from ._routes import Route, Routes
 
 Token = str | Callable[[], str | Awaitable[str]]
@@ -72,6 +72,8 @@ class Nodes:
         self._tasks: set[asyncio.Task[Any]] = set()
         self.writers: set[Callable[[Exception], None]] = set()
         """Ends each open writer."""
+        self.workers: set[Callable[[], None]] = set()
+        """Stops each running worker."""
         self._connections = Connections(self._tls)
         self._closing: asyncio.Task[None] | None = None
         return loop
@@ -128,6 +130,8 @@ class Nodes:
                 if isinstance(error, UnavailableError):
                     self.routes.leave(route)
                 elif "retryAfterMs" not in error.detail or (is_overload(error) and not awaits_admission):
+                    raise
+                if may_be_stored and method in SENT_ONCE:
                     raise
                 causes[route], tries = error, tries + 1
                 untried = [one for one in self.routes.all if one not in causes]
@@ -232,6 +236,8 @@ class Nodes:
         await asyncio.shield(self._closing)
 
     async def _close(self) -> None:
+        for stop in list(self.workers):
+            stop()
         await self._until_idle()
         for end in list(self.writers):
             end(TailraceError("Cannot finish the stream: the client is closing", {"todo": "Leave writers first"}))

@@ -16,7 +16,16 @@ GUARDS: dict[str, Literal["streamId", "stamp", "producer", ""]] = {
     "StreamService/CloseStream": "streamId",
     "StreamService/KeepAlive": "",
     "StreamService/GetQuotaUsage": "",
+    "ConsumerService/ReceiveRecords": "stamp",
+    "ConsumerService/AcknowledgeRecords": "",
+    "ConsumerService/ReleaseRecords": "",
+    "ConsumerService/ExtendLease": "",
+    "PushService/GetSubscription": "",
+    "PushService/SetSubscription": "",
 }
+
+SENT_ONCE = ("ConsumerService/ReceiveRecords", "PushService/SetSubscription")
+"""These are repeated only after a try that has had no effect."""
 
 STAMP_HEADER = "tailrace-stamp"
 NO_STAMP = "0"

@@ -21,12 +21,17 @@ export const needsPostgres: Skip = needsPrograms("initdb", "postgres", ...(isRoo
 export interface Postgres {
   readonly url: string;
   readonly pool: pg.Pool;
+  /** Kills all processes of the server, and starts it again. */
+  crash(): Promise<void>;
   /** Ends the pool and the server, and removes the data. */
   stop(): Promise<void>;
 }
 
-/** @param options.syncs Whether a commit waits for the disk, as in production. */
-export async function startPostgres({ syncs = false } = {}): Promise<Postgres> {
+/**
+ * @param options.syncs Whether a commit waits for the disk, as in production.
+ * @param options.flags More arguments of `postgres`.
+ */
+export async function startPostgres({ syncs = false, flags = [] as readonly string[] } = {}): Promise<Postgres> {
   // Root's own temporary folder may be closed to other users.
   const folder = fs.mkdtempSync(path.join(isRoot ? "/tmp" : os.tmpdir(), "tailrace-postgres-"));
   const remove = () => fs.rmSync(folder, { recursive: true, force: true, maxRetries: 3 });
@@ -39,21 +44,25 @@ export async function startPostgres({ syncs = false } = {}): Promise<Postgres> {
   if ((await init.ended) !== 0) throw new Error(`initdb failed:\n${init.output()}`);
 
   const [port] = await freePorts("127.0.0.1", 1);
-  const server = run("postgres", [
-    "-D",
-    data,
-    "-h",
-    "127.0.0.1",
-    `--port=${port}`,
-    "--unix_socket_directories=",
-    `--fsync=${syncs}`,
-  ]);
+  const address = ["-h", "127.0.0.1", `--port=${port}`, "--unix_socket_directories="];
+  const start = () => run("postgres", ["-D", data, ...address, `--fsync=${syncs}`, ...flags]);
+  let server = start();
   await server.untilPrinted("ready to accept connections");
   const url = `postgres://postgres:${password}@127.0.0.1:${port}/postgres?sslmode=disable`;
   const pool = new pg.Pool({ connectionString: url });
   return {
     url,
     pool,
+    async crash() {
+      pool.on("error", () => {});
+      // A paused server starts no more processes.
+      server.pause();
+      const children = fs.readFileSync(`/proc/${server.pid}/task/${server.pid}/children`, "utf8");
+      for (const pid of children.match(/\d+/g) ?? []) process.kill(Number(pid), "SIGKILL");
+      await server.end("SIGKILL");
+      server = start();
+      await server.untilPrinted("ready to accept connections");
+    },
     async stop() {
       // The pool ends before its connections have closed.
       await pool.on("error", () => {}).end();

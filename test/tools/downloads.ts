@@ -99,6 +99,12 @@ export const downloads = {
         .match(/^go get .*/gm)
         ?.join(" && ")}`,
   }),
+  outboxExample: new Download("outbox-example", {
+    what: "the npm packages of examples/outbox",
+    needs: ["npm"],
+    files: filesIn("examples/outbox", ["package.json"]),
+    script: `npm install ${npmFlags}`,
+  }),
   pythonExample: new Download("python-example", {
     what: "the Python packages of examples/python-grpc",
     needs: ["python3"],

@@ -2,7 +2,7 @@
  * The leases of a consumer group, as pure functions: each takes a group and a request, and returns the updated group.
  * - Among records with the same key, only the first unacknowledged one is leased.
  * - A record belongs to its last lease until it is leased again, even after that lease has expired. So a late
- *   acknowledgement still counts.
+ *   acknowledgement still counts. With order by stream, any later lease ends that.
  * - A record that may have crashed its worker is leased alone.
  * - Only a lease changes the pages of delayed records (`delays.ts`).
  * - An unchanged group is returned as the same object.
@@ -40,6 +40,8 @@ export interface LeaseRequest {
  * itself (see `needsOwnLease`): a lease that preferred them would break the selection's order.
  */
 export interface Selection {
+  /** If true, the lease takes all records from earlier leases, whose late outcomes would overtake it. */
+  readonly isInOrder?: boolean;
   /** Gets the record as it is before its delivery. */
   fits(record: OpenRecord): boolean;
   /** The lease has taken a record that fits. */
@@ -147,6 +149,8 @@ export function leaseRecords(stored: StoredConsumerGroup, facts: RecordFacts, re
     if (key !== 0n && !firsts.has(key)) firsts.set(key, record);
   }
 
+  // rule ordered-lease-ends-earlier-ones
+  if (selection?.isInOrder && records.length > 0) revokeOthers(open, leaseId);
   const lastLeaseId = records.length > 0 ? leaseId : group.lastLeaseId;
   const isSame = records.length === 0 && nextOffset === group.nextOffset;
   const changed = isSame ? group : { ...group, open, backlogs: [...backlogs.values()], nextOffset, lastLeaseId };
@@ -160,6 +164,10 @@ export function leaseRecords(stored: StoredConsumerGroup, facts: RecordFacts, re
     isAlone,
     needsSkip: !request.maySkip && roomy.group !== stored,
   };
+}
+
+function revokeOthers(open: OpenRecord[], leaseId: number): void {
+  for (const [at, record] of open.entries()) if (record.leaseId !== leaseId) open[at] = { ...record, leaseId: 0 };
 }
 
 /** Drops the records below the log start, except those that are leased or delayed, or wait for such a record. */

@@ -23,6 +23,7 @@ export interface BatchRules {
 export class Batches implements Selection {
   /** The offsets of each request, in ascending order. */
   readonly offsets: number[][] = [];
+  readonly isInOrder: boolean;
   readonly #rules: BatchRules;
   /** The batch that takes further records. */
   #last: { readonly offsets: number[]; bytes: number } | undefined;
@@ -31,6 +32,7 @@ export class Batches implements Selection {
 
   constructor(rules: BatchRules, group: StoredConsumerGroup) {
     this.#rules = rules;
+    this.isInOrder = rules.isInOrder;
     this.#isClosed = rules.isInOrder && busyUntilMs(group) > group.written.ms;
   }
 
@@ -68,5 +70,6 @@ export class Batches implements Selection {
 
 /** When the last lease or delay of the group ends. */
 export function busyUntilMs({ open }: StoredConsumerGroup): number {
+  // rule ordered-lease-waits
   return open.reduce((latest, { dueMs }) => Math.max(latest, dueMs), Number.NEGATIVE_INFINITY);
 }

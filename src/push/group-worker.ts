@@ -579,6 +579,7 @@ export class GroupWorker implements Scheduled {
       endOffset: this.#endWithClose,
       useFeature,
       select: (group) => {
+        // rule pulled-suspect-is-alone
         const isAlone = pull ? (record: OpenRecord) => needsOwnLease(group, record) : needsOwnRequest;
         const batches = new Batches({ ...rules, isAlone }, group);
         offsets = batches.offsets;

@@ -128,6 +128,16 @@ test("an extension sets the end of a lease, after which the records go to anothe
   assert.deepEqual([await calls.acknowledge(lease), (await calls.extend(lease)).lostOffsets], [[0n], [0n]]);
 });
 
+test("in order, a late acknowledgement can't overtake a shorter lease that has followed", options, async () => {
+  await calls.append("a", "1", "2");
+  await calls.set(inOrder);
+  const expired = await calls.next({ leaseMs: hourMs });
+  await calls.extend(expired, 1_000);
+  const shorter = await calls.next({ maxRecords: 1, leaseMs: hourMs });
+  assert.deepEqual([await calls.acknowledge(expired), await calls.acknowledge(shorter)], [[0n, 1n], []]);
+  assert.deepEqual(valuesOf(await calls.next()), ["2 2"]);
+});
+
 test("a record with a due time waits for it", options, async () => {
   await calls.set();
   const dueMs = Date.now() + 500;

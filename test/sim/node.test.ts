@@ -15,6 +15,8 @@ describe("no record is lost without notice, and the operator gets a clean status
   randomRuns(nodeSimulation, { from: 1, seeds: 12, mustCover: [], longFactor: 20 });
   const mustCover = ["a stream was archived"];
   randomRuns(nodeSimulation, { from: 1, seeds: 3, profile: "archive", mustCover, longFactor: 5 });
+  const ofPulls = ["a record crashed its worker", "a worker without read was rejected"];
+  randomRuns(nodeSimulation, { from: 1, seeds: 3, profile: "pulls", mustCover: ofPulls, longFactor: 5 });
 });
 
 /** Each event, with the workloads, faults and incidents without which a plan isn't worth running for it. */

@@ -36,6 +36,8 @@ export class Ledger {
   catalogueLosses = 0;
   /** The number of announced losses of any kind. */
   losses = 0;
+  /** The access policy, or "" if no workload needs one. */
+  policy = "";
   /** A repair has said that only administrators have access, until the policy is set again. */
   isPolicyLost = false;
   /** Whether a file was ever damaged. */

@@ -52,6 +52,9 @@ const threats: Readonly<Record<string, readonly Threat[]>> = {
 const aimedFaults: readonly FaultKind[] = ["bridge", "bridgeThenOutage"];
 const commonFaults = (Object.keys(faults) as FaultKind[]).filter((kind) => !aimedFaults.includes(kind));
 
+/** The mutants are found by the seeds before these, whose plans should stay as they are. */
+const firstSeeds: Readonly<Record<string, number>> = { pulls: 2_001 };
+
 /** A new workload changes only the plans that pick it. */
 export function drawPlan(seed: number, known: readonly string[], nodes?: number): Plan {
   const random = SimRandom.of(seed, 0);
@@ -65,7 +68,8 @@ export function drawPlan(seed: number, known: readonly string[], nodes?: number)
     isStandalone,
   };
   const rankOf = (name: string) => SimRandom.of(seed, crc32(name)).word() / (name in threats ? 1.5 : 1);
-  const workloads = known.toSorted((a, b) => rankOf(a) - rankOf(b)).slice(0, random.pick([1, 2, 2, 4]));
+  const eligible = known.filter((name) => seed >= (firstSeeds[name] ?? 0));
+  const workloads = eligible.toSorted((a, b) => rankOf(a) - rankOf(b)).slice(0, random.pick([1, 2, 2, 4]));
   // Each run has only some kinds of fault, so that those meet each other often.
   const [first = "kill", ...others] = random.shuffled(commonFaults).slice(0, random.between(2, 6));
   const hasFewReplicas = random.chance(0.5);
@@ -99,5 +103,5 @@ export function drawFaultPlan(seed: number, workload: string, nodes = 3 + (seed 
     const fault = threat ?? { fault: random.pick(kinds), minMs: 3_000 };
     return { kind: "fault", ...fault, pauseMs: random.between(2_000, 8_000) };
   });
-  return { ...plan, hasFewReplicas: false, steps };
+  return { ...plan, hasFewReplicas: false, workloads: [workload], steps };
 }

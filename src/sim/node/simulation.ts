@@ -68,6 +68,9 @@ export const nodeSimulation: Simulation<NodeScript> = {
     ...["an idle stream outlived an outage", "a backlog outlived its retention", "the advice on a folder was followed"],
     ...["a request arrived late", "a name was used again", "a close failed in a partition"],
     ...["appends were joined in an AppendMany", "a quota of bytes rejected an append"],
+    ...["a worker died with a lease", "a record crashed its worker", "an acknowledgement came too late"],
+    ...["a pattern's record became a dead letter", "a pattern's records were counted as deleted"],
+    "a worker without read was rejected",
     "a reader that lacked a record was told that its node is stale",
   ],
 };

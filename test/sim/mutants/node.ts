@@ -123,6 +123,31 @@ export const frequent: readonly Mutant[] = [
     instead: "",
     fails: "src/stream/expiry.test.ts > a stream whose move an outage has stopped",
   },
+  {
+    broken: "a record that crashes its worker shares a lease of a pattern",
+    rule: "pulled-suspect-is-alone",
+    instead: "const isAlone = pull ? () => false : needsOwnRequest;",
+    runs: inProfile("pulls", /a dead letter without a failure of its own/),
+  },
+  {
+    broken: "an ordered stream gets a second lease beside a live one",
+    rule: "ordered-lease-waits",
+    instead: "return 0;",
+    runs: inProfile("pulls", /two live leases/),
+  },
+  {
+    broken: "a late acknowledgement overtakes a later lease of an ordered stream",
+    rule: "ordered-lease-ends-earlier-ones",
+    instead: "",
+    fails: "test/protocols/pull.test.ts > in order, a late acknowledgement",
+    runs: inProfile("pulls", /is repeated after a later one|two live leases/),
+  },
+  {
+    broken: "a worker needs only to view its pattern",
+    rule: "worker-needs-read",
+    instead: 'const working = { ...reading, operation: "view", checkName: checkStreamOrPattern } as const;',
+    runs: inProfile("pulls", /without read on the pattern/),
+  },
 ];
 
 /** Faults that repair and recovery once had. They need many seeds. */

@@ -34,6 +34,7 @@ import { receiveRecords } from "./receive.ts";
 
 const reading = { of: "request", operation: "read", field: "stream" } as const;
 const configuring = { of: "request", operation: "configure", field: "stream" } as const;
+// rule worker-needs-read
 const working = { ...reading, checkName: checkStreamOrPattern };
 const onGroup = { checkName: checkNoPattern };
 

@@ -34,7 +34,7 @@ export default {
       push.setSubscription({ name, streams: "events/*", url: `http://${appAddress}:${port}/`, from, ...settings });
     // A loss may remove the subscription, and a restore pauses it.
     app.supervise(async () => {
-      const [found] = (await push.listSubscriptions({})).subscriptions;
+      const found = (await push.listSubscriptions({})).subscriptions.find((one) => one.name === name);
       if (found === undefined) await set();
       else if (found.state === SubscriptionState.PAUSED) await push.resumeSubscription({ name });
       await world.sleep(4_000);

@@ -1,32 +1,14 @@
 /** Access tokens, some of which are revoked. None of those ever works again, whatever is repaired or restored. */
 import type { Workload } from "../app.ts";
-import { administratorHeader } from "../globals.ts";
-
-/** Without TLS and JWTs, all other callers are anonymous. */
-const rules = [
-  { subject: "anonymous", allow: ["read", "append", "create", "configure", "delete"], streams: ["*"] },
-  { subject: "anonymous", allow: ["administer", "observe"] },
-  { subject: "anonymous", allow: ["read"], streams: ["_meta"] },
-];
-const policy = JSON.stringify({ rules });
+import { keepPolicy, setPolicy } from "../policy.ts";
 
 export default {
-  async prepare({ client }) {
-    await client.services.access.setPolicy({ policy });
-  },
+  prepare: setPolicy,
   start(app) {
     const { client, cluster, ledger, random } = app;
     const { access } = client.services;
     const tokens: { text: string; id: string; losses: number; state: "valid" | "unknown" | "revoked" }[] = [];
-    app.supervise(async () => {
-      if (!ledger.isPolicyLost) return;
-      const options = { headers: { [administratorHeader]: "yes" }, timeoutMs: 3_000 };
-      await app.atAnyNode(async ({ services: { access } }) => {
-        const expectedVersion = (await access.getPolicy({}, options)).policy?.version ?? 0n;
-        await access.setPolicy({ policy, expectedVersion }, options);
-      });
-      ledger.isPolicyLost = false;
-    });
+    keepPolicy(app);
     app.repeat(4_000, async () => {
       const losses = ledger.catalogueLosses;
       const { token: text, accessToken } = await access.createToken({ allow: ["read"], streams: ["*"] });

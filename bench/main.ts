@@ -28,7 +28,7 @@ const usage = `Usage: npm run bench -- [PART...] [--folder FOLDER]
 Runs the named benchmarks, or else log, freeing, start, tracing, raft and gossip. Their files go to a new folder in
 FOLDER, which is removed afterwards. --cluster and --peers are aliases for the parts cluster and peers.
 
-- peers runs the groups answers, small, three-nodes, bulk and web, or only those that are named too. They accept
+- peers runs the groups answers, small, three-nodes, bulk, web and workers, or only those that are named too. They accept
   --install and --json FILE.
 - These groups, client, released, secured and tracing accept --rounds N and --seconds N.
 - answers accepts --loads three-100,three-40,lives,capacity,overload,one-500,five-40,far,counts,

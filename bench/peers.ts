@@ -28,6 +28,7 @@ import { compareLarge, compareSmall } from "./peers/standalone.ts";
 import { compareThreeNodes } from "./peers/three-nodes.ts";
 import { compareWeb } from "./peers/web.ts";
 import { electric, ursula } from "./peers/web-servers.ts";
+import { compareWorkers } from "./peers/workers.ts";
 
 export interface PeersOptions extends AnswersOptions {
   /** Installs peers that are missing. */
@@ -52,6 +53,7 @@ export const peerGroups: Readonly<Record<string, Group>> = {
   "three-nodes": { programs: { jetStream, etcd }, parts: [compareThreeNodes] },
   bulk: { programs: { redis, jetStream }, parts: [compareLarge, compareCommandLine] },
   web: { programs: { electric, ursula }, parts: [compareWeb] },
+  workers: { programs: { jetStream }, parts: [compareWorkers] },
 };
 
 /** Prints the tables of a group, and writes JSON if asked to. */

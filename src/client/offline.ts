@@ -10,7 +10,7 @@ import { Code } from "@connectrpc/connect";
 import { joinBytes } from "../base/bytes.ts";
 import { RecordsSchema } from "../wire/gen/tailrace/v1/record_pb.ts";
 import { acknowledged, producerMessage, toLastStream, tryMaxMs } from "./append/append.ts";
-import { headersOf, payloadOf, type RecordFields } from "./append/new-record.ts";
+import { type HeadersByName, headersOf, payloadOf, type RecordFields } from "./append/new-record.ts";
 import { type Attempt, OfflineStore, type Outcome, type Rejection } from "./append/offline-store.ts";
 import { checkWhole } from "./common/arguments.ts";
 import { isAboutRecords, RequestError, toRequestError } from "./common/errors.ts";
@@ -35,6 +35,8 @@ export interface KeptRecord<Out> extends RecordFields {
   /** Identifies the record in its outbox, in all tabs. */
   readonly id: number;
   readonly value: Out;
+  /** Shows the last value of a repeated name. All values are sent. */
+  readonly headers?: HeadersByName | undefined;
   /** Undefined while the record is pending. A rejected record is kept until `discard`. */
   readonly rejection: Rejection | undefined;
 }
@@ -103,8 +105,9 @@ export class OfflineOutbox<In, Out = In> {
     const notKept = (code: Code, why: string, cause?: unknown) =>
       new RequestError("unreachable", code, `Cannot keep an append to "${name}": ${why}`, undefined, cause);
     if (this.#closed.signal.aborted) throw notKept(Code.Canceled, "the outbox or its client is closed");
-    const fields = structuredClone({ key: given.key, headers: headersOf(given), time: given.time });
-    const encoding = payloadOf([{ ...fields, value }], codec);
+    const { key, headers, time } = structuredClone({ key: given.key, headers: headersOf(given), time: given.time });
+    const encoding = payloadOf([{ key, headers, time, value }], codec);
+    const fields = { key, headers: headers && Object.fromEntries(headers.map((one) => [one.name, one.value])), time };
     const adding = Promise.allSettled([this.#appended, encoding]).then(async () => {
       // Copy the payload: IndexedDB would store the whole buffer behind it.
       const payload = (await encoding).slice();

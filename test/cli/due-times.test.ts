@@ -132,8 +132,11 @@ test("a producer that runs again with a delay appends only the missing lines", o
 
 test("the client turns due and delayMs into the header", () => {
   const due = new Date("2030-01-01T00:00:00Z");
-  assert.deepEqual(headersOf({ due, headers: { a: "b" } }), { a: "b", "tailrace-due": "2030-01-01T00:00:00.000Z" });
-  const dueMs = Date.parse(String(headersOf({ delayMs: 60_000 })?.["tailrace-due"]));
+  assert.deepEqual(headersOf({ due, headers: { a: "b" } }), [
+    { name: "a", value: "b" },
+    { name: "tailrace-due", value: "2030-01-01T00:00:00.000Z" },
+  ]);
+  const dueMs = Date.parse(String(headersOf({ delayMs: 60_000 })?.[0]?.value));
   assert.ok(Math.abs(dueMs - 60_000 - Date.now()) < 5_000);
   for (const fields of [{ due, delayMs: 1 }, { delayMs: -1 }, { delayMs: Number.NaN }, { due: new Date("x") }]) {
     assert.throws(() => headersOf(fields), /due|delayMs/);

@@ -28,6 +28,39 @@ async function values<Out>(stream: Stream<never, Out>): Promise<Out[]> {
   return (await all(stream.read())).map(({ value }) => value);
 }
 
+test("append accepts the records of a read, with repeated and binary headers", async () => {
+  await using tailrace = connect(node.url);
+  const [source, copy] = [tailrace.stream("read", { codec: text }), tailrace.stream("appended", { codec: text })];
+  const utf8 = (value: string) => new TextEncoder().encode(value);
+  const headers = [
+    { name: "trace", value: Uint8Array.of(255, 0) },
+    { name: "trace", value: utf8("") },
+  ];
+  const dueAt = (ms: number) => ({ name: "tailrace-due", value: utf8(new Date(ms).toISOString()) });
+  const times = ["0001-01-01T00:00:00.001Z", "1969-12-31T23:59:59.999Z", "9999-12-31T23:59:59.999Z"];
+  await source.append("a", { key: Uint8Array.of(128), headers, due: new Date(1) });
+  await source.appendAll(times.map((time) => ({ value: "", key: "", time: new Date(time) })));
+  const [first, ...rest] = await all(source.read());
+  assert.ok(first);
+  assert.deepEqual(
+    rest.map(({ time }) => time.toISOString()),
+    times,
+  );
+
+  await copy.append(first.value, first);
+  await copy.appendAll(rest);
+  await copy.appendAll([{ ...first, due: new Date(2) }]);
+
+  const fieldsOf = (record: Pick<StoredRecord<string>, "value" | "key" | "headers" | "time">) => [
+    record.value,
+    record.key && [...record.key],
+    record.headers.map(({ name, value }) => [name, ...value]),
+    record.time,
+  ];
+  const dueFirst = (ms: number) => ({ ...first, key: Uint8Array.of(128), headers: [...headers, dueAt(ms)] });
+  assert.deepEqual((await all(copy.read())).map(fieldsOf), [dueFirst(1), ...rest, dueFirst(2)].map(fieldsOf));
+});
+
 test("values are appended and read with their offsets", async () => {
   await using tailrace = connect(node.url);
   const orders = tailrace.stream("values", { codec: json<Order>() });

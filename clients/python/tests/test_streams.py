@@ -9,7 +9,7 @@ import pytest
 from conftest import contents
 
 import tailrace
-from tailrace import Client, Position, Scope, sign_token
+from tailrace import Client, NewRecord, Position, Scope, sign_token
 
 
 async def test_a_stream_is_created_described_listed_and_deleted(client, stream):
@@ -45,6 +45,27 @@ async def test_a_read_starts_anywhere_and_spans_responses(stream):
     first = await anext(stream.read())
     for start, skipped in [(first.position, 1), (2, 2), (-1, 4), ("latest", 5)]:
         assert (await contents(stream, start=start))[0] == values[skipped:]
+
+
+async def test_append_accepts_the_records_of_a_read(client, stream):
+    headers = (("trace", b"\xff\x00"), ("trace", b""), ("tailrace-due", b"2020-01-01T00:00:00Z"))
+    times = [datetime.min.replace(tzinfo=timezone.utc), datetime.max.replace(tzinfo=timezone.utc)]
+    eastern = datetime(2020, 1, 1, 2, 0, 0, 1, timezone(timedelta(hours=2)))
+    await stream.append(NewRecord(b"\xfe", b"\x80", headers, times[0]), NewRecord("", "", {"a": "ü"}, times[1]))
+    await stream.append(NewRecord("c", time=eastern), "plain")
+    records = [record async for record in stream.read()]
+    assert abs(datetime.now(timezone.utc) - records[3].time) < timedelta(minutes=5)
+
+    copy = client.stream(f"{stream.name}/copy")
+    await copy.append(*records)
+    assert [(one.value, one.key, one.headers, one.time) async for one in copy.read()] == [
+        (b"\xfe", b"\x80", headers, times[0]),
+        (b"", b"", (("a", "ü".encode()),), times[1]),
+        (b"c", None, (), eastern),
+        (b"plain", None, (), records[3].time),
+    ]
+    with pytest.raises(ValueError, match="no time zone"):
+        await copy.append(NewRecord("a", time=eastern.replace(tzinfo=None)))
 
 
 async def test_a_position_of_another_history_is_rejected(stream):

@@ -9,12 +9,19 @@ import { RecordSchema } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import { timestampOf } from "../common/arguments.ts";
 import type { Codec } from "../common/codec.ts";
 
+export type HeadersByName = Readonly<Record<string, string | Uint8Array>>;
+
+interface NewHeader {
+  readonly name: string;
+  readonly value: string | Uint8Array;
+}
+
 /** The fields of a record other than its value. */
 export interface RecordFields {
   /** Records with the same key belong together. A string is encoded as UTF-8. */
   readonly key?: string | Uint8Array | undefined;
-  /** Names and values. Strings are encoded as UTF-8. */
-  readonly headers?: Readonly<Record<string, string | Uint8Array>> | undefined;
+  /** Values by name, or a list as a read returns it, in which a name may repeat. Strings are encoded as UTF-8. */
+  readonly headers?: HeadersByName | readonly NewHeader[] | undefined;
   /** Event time, chosen by the writer. */
   readonly time?: Date | undefined;
   /** Groups and subscriptions get the record at this time. It is stored as the header `tailrace-due`. */
@@ -77,9 +84,9 @@ function fieldsOf(fields: RecordFields): Uint8Array | undefined {
   const { key, time } = fields;
   const headers = headersOf(fields);
   if (key === undefined && headers === undefined && time === undefined) return undefined;
-  if (headers && "" in headers) throw new TypeError("Cannot append: a header has no name");
+  if (headers?.some(({ name }) => !name)) throw new TypeError("Cannot append: a header has no name");
   const message = create(RecordSchema, {
-    headers: Object.entries(headers ?? {}).map(([name, text]) => ({ name, value: bytesOf(text, `header "${name}"`) })),
+    headers: (headers ?? []).map(({ name, value }) => ({ name, value: bytesOf(value, `header "${name}"`) })),
     ...(key === undefined ? {} : { key: bytesOf(key, "key") }),
     ...(time === undefined ? {} : { time: timestampOf(time, "time") }),
   });
@@ -87,15 +94,18 @@ function fieldsOf(fields: RecordFields): Uint8Array | undefined {
 }
 
 /** The headers of a record, with its due time. */
-export function headersOf({ headers, due, delayMs }: RecordFields): RecordFields["headers"] {
-  if (due === undefined && delayMs === undefined) return headers;
+export function headersOf({ headers, due, delayMs }: RecordFields): readonly NewHeader[] | undefined {
+  const list: readonly NewHeader[] | undefined = Array.isArray(headers)
+    ? headers
+    : headers && Object.entries(headers).map(([name, value]) => ({ name, value }));
+  if (due === undefined && delayMs === undefined) return list;
   if (due !== undefined && delayMs !== undefined) throw new TypeError("Cannot append: give due or delayMs, not both");
   if (delayMs !== undefined && !(Number.isFinite(delayMs) && delayMs >= 0)) {
     throw new RangeError(`delayMs is ${delayMs}: it must be a number, 0 or more`);
   }
   const time = due ?? new Date(Date.now() + Math.ceil(delayMs ?? 0));
   if (!Number.isFinite(time.getTime?.())) throw new RangeError(`due is ${time}: it must be a valid Date`);
-  return { ...headers, [dueHeader]: time.toISOString() };
+  return [...(list ?? []).filter(({ name }) => name !== dueHeader), { name: dueHeader, value: time.toISOString() }];
 }
 
 export function bytesOf(text: string | Uint8Array, name: string): Uint8Array {

@@ -5,7 +5,7 @@
  *   of earlier ones, and storing it fences off the copies of earlier ones that a frozen tab may still send.
  * @module
  */
-import type { RecordFields } from "./new-record.ts";
+import type { HeadersByName, RecordFields } from "./new-record.ts";
 
 /** Why a record will not be sent again. The members are those of the `RequestError`. */
 export interface Rejection {
@@ -20,7 +20,7 @@ export interface Entry {
   readonly id: number;
   /** A serialized `tailrace.v1.Records` with one record. */
   readonly payload: Uint8Array;
-  readonly fields: RecordFields;
+  readonly fields: RecordFields & { readonly headers?: HeadersByName | undefined };
   readonly rejection?: Rejection;
 }
 

@@ -1,5 +1,6 @@
 """A client of tailrace, the durable, replicated log. `tailrace.chat` serves the chats of the AI SDK."""
 
+from ._appends import NewRecord
 from ._client import Client, Stream, StreamInfo
 from ._errors import (
     AuthenticationError,
@@ -28,6 +29,7 @@ __all__ = [
     "InvalidRequestError",
     "LeasedRecord",
     "LimitError",
+    "NewRecord",
     "PermanentError",
     "PermissionDeniedError",
     "Position",

@@ -109,7 +109,7 @@ def _next_batch(queue: deque[_Call], calls_max: int) -> list[_Call]:
         if call.offset.done():
             continue
         records += len(call.records)
-        size += sum(len(record["value"]) for record in call.records)
+        size += sum(len(record["value"] if len(record) == 1 else str(record)) for record in call.records)
         is_full = len(batch) == calls_max or records > _BATCH_MAX_RECORDS or size > _BATCH_MAX_BYTES
         if batch and (is_full or not _may_follow(batch[-1], call)):
             break

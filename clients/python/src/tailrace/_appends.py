@@ -8,11 +8,14 @@ import base64
 import contextlib
 import os
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timezone
 
 from ._errors import Json, StreamNotFoundError, TailraceError
 from ._keep_alives import KeepAlives
 from ._nodes import PATIENCE_S, Nodes
+from ._reader import Record
 from ._ticks import Ticks
 
 _JOINED_MAX_APPENDS = 150
@@ -21,6 +24,17 @@ _IDLE_PRODUCERS_MAX = 1_000
 _LAST_STREAMS_MAX = 10_000
 
 _Waiting = tuple[Json, "asyncio.Future[Json | None]"]
+
+
+@dataclass(frozen=True, slots=True)
+class NewRecord:
+    """A record to append. Text is encoded as UTF-8."""
+
+    value: str | bytes
+    key: str | bytes | None = None
+    headers: Mapping[str, str | bytes] | Sequence[tuple[str, str | bytes]] = ()
+    time: datetime | None = None
+    """The event time, with a time zone."""
 
 
 class Appends:
@@ -113,6 +127,23 @@ def bytes_of(value: str | bytes) -> bytes:
     raise TypeError(
         f"Cannot store a value of type {type(value).__name__}. Pass str or bytes, such as json.dumps(value)"
     )
+
+
+def message_of(record: str | bytes | NewRecord | Record) -> Json:
+    if not isinstance(record, NewRecord | Record):
+        return {"value": _base64(bytes_of(record))}
+    message = message_of(record.value)
+    if record.key is not None:
+        message["key"] = _base64(bytes_of(record.key))
+    if headers := record.headers.items() if isinstance(record.headers, Mapping) else record.headers:
+        if not all(isinstance(name, str) for name, _ in headers):
+            raise TypeError("Cannot store a header whose name is not a str")
+        message["headers"] = [{"name": name, "value": _base64(bytes_of(value))} for name, value in headers]
+    if record.time is not None:
+        if record.time.utcoffset() is None:
+            raise ValueError(f"Cannot store the time {record.time}: it has no time zone. Give it a tzinfo")
+        message["time"] = record.time.astimezone(timezone.utc).isoformat().replace("+00:00", "Z")
+    return message
 
 
 def records_of(values: Iterable[bytes]) -> list[Json]:

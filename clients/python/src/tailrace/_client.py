@@ -5,14 +5,14 @@ import math
 import ssl
 from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass
-from datetime import datetime, timedelta, timezone
+from datetime import datetime, timedelta
 from typing import Literal
 
 from ._append_queue import AppendQueues
-from ._appends import Appends, bytes_of, records_of
+from ._appends import Appends, NewRecord, message_of
 from ._errors import CloseReason, Json, StreamNotFoundError, close_reason_field, close_reason_of
 from ._nodes import Nodes, Token
-from ._reader import Reader, Start
+from ._reader import Reader, Record, Start, datetime_of
 from ._subscription import set_up_subscription
 from ._worker import LeasedRecord, Worker, WorkOptions, default_retry_delay, log_error
 from ._writer import Writer
@@ -177,17 +177,21 @@ class Stream:
         return Writer(self._nodes, self._appends, self.name, settings_of(idle_ttl, timeout, content_type))
 
     async def append(
-        self, *values: str | bytes, expected_offset: int | None = None, stream_id: int | None = None
+        self,
+        *values: str | bytes | NewRecord | Record,
+        expected_offset: int | None = None,
+        stream_id: int | None = None,
     ) -> int:
         """Stores the values atomically and once, and returns the offset of the first. Creates a missing stream.
 
         Concurrent calls share batches, and are stored in the order of the calls. A cancelled call may still be stored.
 
         Args:
+            values: A `NewRecord`, or a `Record` of a read, is stored with its key, headers and time.
             expected_offset: Raise `ConflictError` unless this is the stream's next offset.
             stream_id: Raise `StreamNotFoundError` unless the stream still has this id.
         """
-        return await self._queues.append(self.name, records_of(map(bytes_of, values)), expected_offset, stream_id)
+        return await self._queues.append(self.name, [message_of(one) for one in values], expected_offset, stream_id)
 
     def read(self, start: Start = "earliest", *, follow: bool = False, wait_for_stream: Duration = 0) -> Reader:
         """Iterates over all records that were acknowledged before the call.
@@ -245,12 +249,10 @@ def seconds_of(duration: Duration) -> float:
 
 
 def _info_of(stream: Json) -> StreamInfo:
-    # Python 3.10 parses neither "Z" nor nanoseconds.
-    whole, _, fraction = stream.get("created", "1970-01-01T00:00:00Z").rstrip("Z").partition(".")
     return StreamInfo(
         name=stream["name"],
         id=int(stream.get("id", 0)),
-        created=datetime.fromisoformat(f"{whole}.{fraction:0<6.6}").replace(tzinfo=timezone.utc),
+        created=datetime_of(stream.get("created", "1970-01-01T00:00:00Z")),
         start_offset=int(stream.get("logStart", 0)),
         next_offset=int(stream.get("highWatermark", 0)),
         close_reason=close_reason_of(stream) if stream.get("closed") else None,

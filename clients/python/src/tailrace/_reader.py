@@ -6,6 +6,7 @@ import json
 import time
 from collections import deque
 from dataclasses import dataclass
+from datetime import datetime, timezone
 from typing import Any, Literal
 
 from ._errors import CloseReason, Json, StreamNotFoundError, close_reason_of
@@ -30,6 +31,10 @@ class Record:
     value: bytes
     key: bytes | None
     position: Position
+    headers: tuple[tuple[str, bytes], ...] = ()
+    """Names and values, in the writer's order. A name may occur more than once."""
+    time: datetime | None = None
+    """The writer's event time, or else the append time."""
 
     @property
     def text(self) -> str:
@@ -80,15 +85,30 @@ class Reader:
             return await asyncio.sleep(_CREATION_POLL_S)
         stream_id = int(response.get("streamId", 0))
         for batch in response.get("batches", ()):
+            append_time = datetime_of(batch["appendTime"])
             for offset, record in enumerate(batch["records"], int(batch.get("startOffset", 0))):
-                key = base64.b64decode(record["key"]) if "key" in record else None
                 position = Position(offset + 1, stream_id, batch["digest"])
-                self._records.append(Record(offset, base64.b64decode(record.get("value", "")), key, position))
+                self._records.append(Record(offset=offset, position=position, **fields_of(record, append_time)))
         end = Position(int(response.get("nextOffset", 0)), stream_id, response.get("digest", ""))
         self._request |= _start_fields(end)
         self._response = response
         if is_first and not self._follows:
             self._end_offset = int(response.get("highWatermark", 0))
+
+
+def fields_of(record: Json, append_time: datetime) -> dict[str, Any]:
+    return {
+        "value": base64.b64decode(record.get("value", "")),
+        "key": base64.b64decode(record["key"]) if "key" in record else None,
+        "headers": tuple((one["name"], base64.b64decode(one.get("value", ""))) for one in record.get("headers", ())),
+        "time": datetime_of(record["time"]) if "time" in record else append_time,
+    }
+
+
+def datetime_of(text: str) -> datetime:
+    # Python 3.10 parses neither "Z" nor nanoseconds.
+    whole, _, fraction = text.rstrip("Z").partition(".")
+    return datetime.fromisoformat(f"{whole}.{fraction:0<6.6}").replace(tzinfo=timezone.utc)
 
 
 def _start_fields(start: Start) -> Json:

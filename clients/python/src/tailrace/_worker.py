@@ -4,7 +4,6 @@ Each of `concurrency` loops takes one lease at a time, and runs its handlers one
 """
 
 import asyncio
-import base64
 import contextlib
 import inspect
 import logging
@@ -18,7 +17,7 @@ from typing import Any
 
 from ._errors import CloseReason, Json, LimitError, TailraceError, UnavailableError, close_reason_of
 from ._nodes import PATIENCE_S, Nodes
-from ._reader import Position, Record
+from ._reader import Position, Record, datetime_of, fields_of
 from ._subscription import find_subscription
 
 _CALLS_MAX = 8
@@ -310,9 +309,8 @@ def _record_of(response: Json, received: Json) -> LeasedRecord:
     offset, record = int(received.get("offset", 0)), received.get("record", {})
     return LeasedRecord(
         offset=offset,
-        value=base64.b64decode(record.get("value", "")),
-        key=base64.b64decode(record["key"]) if "key" in record else None,
         position=Position(offset + 1, int(response["streamId"])),
         stream=response["stream"],
         deliveries=received["deliveries"],
+        **fields_of(record, datetime_of(received["appendTime"])),
     )

@@ -21,6 +21,7 @@ import { type Ended, exitCodeHelp } from "./common/options.ts";
 import { jsonLine, standardOutput } from "./common/output.ts";
 import { addCompletion } from "./completion-command.ts";
 import { addCursors, addGroups } from "./consumers/commands.ts";
+import { addCopy } from "./copy/command.ts";
 import { addCredentialFlags } from "./credential-flags.ts";
 import { addDebug } from "./debug/commands.ts";
 import { addDoctor } from "./doctor/command.ts";
@@ -99,6 +100,7 @@ export function createProgram(
   addAppend(program, ended);
   addRead(program, ended);
   addTail(program);
+  addCopy(program, ended);
   addStreams(program);
   addSnapshots(program);
   addCursors(program);

@@ -399,7 +399,11 @@ export class ClusterStreams implements Streams<ServedStream> {
         return { id: stream.id, created: isNew };
       },
       there: async (node, callOptions) => {
-        const request = { name, settings: settingsMessage(settings) };
+        const request = {
+          name,
+          settings: settingsMessage(settings),
+          startOffset: fromPosition(given.startOffset ?? 0),
+        };
         const response = await callPeer(peers, node, StreamService.method.createStream, request, callOptions);
         return { id: toPosition(response.stream?.id ?? 0n, "id"), created: response.created };
       },

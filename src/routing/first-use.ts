@@ -53,6 +53,7 @@ const rows: Partial<Record<StoredFeature, FeatureRow>> = {
   policy: { beforeFirstUse: ({ nodes, action }) => nodes.checkPeerPorts(action) },
   view: { words: ' with the operation "view"' },
   close_reasons: { words: " with a reason" },
+  start_offsets: { words: " with a start offset" },
   push_counts: { words: " with count_unavailable" },
   pull: { words: " for workers" },
   user_rules: { words: " with this kind of permission" },

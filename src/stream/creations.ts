@@ -28,7 +28,7 @@ interface Creation {
   readonly stream: Promise<LocalStream>;
 }
 
-interface Origin extends Pick<CreationWishes, "writerAt"> {
+interface Origin extends Pick<CreationWishes, "writerAt" | "startOffset"> {
   readonly draft?: NewDraft;
 }
 
@@ -111,15 +111,17 @@ export class Creations {
     return new Set(names.filter((name) => name.startsWith(prefix) && name !== own && !this.#streams.named(name))).size;
   }
 
-  async #create(name: string, settings: StreamSettings, { draft, writerAt }: Origin): Promise<LocalStream> {
+  async #create(name: string, settings: StreamSettings, origin: Origin): Promise<LocalStream> {
+    const { draft, writerAt, startOffset = 0 } = origin;
     const isOneOfMany = !isSystemName(name) && this.#streams.count() + this.#running.size >= fewStreamsMax;
     const needsGate = isOneOfMany && !this.#meta.catalogue.uses("many_streams");
     for (const feature of featuresOf(settingsInUse(settings)))
       await this.#context.useFeature(feature, cannotCreate(name));
     if (draft) await this.#context.useFeature("forks", cannotCreate(name));
+    if (startOffset > 0) await this.#context.useFeature("start_offsets", cannotCreate(name));
     // rule many-streams-needs-the-gate: an older node can't follow that many streams
     if (needsGate) await this.#context.useFeature("many_streams", `${cannotCreate(name)}${asOneOfMany}`);
-    const logStart = draft?.fork.startOffset ?? 0;
+    const logStart = draft?.fork.startOffset ?? startOffset;
     const state = { name, settings: { version: 1, ...settings }, ...emptyState, logStart };
     const placed = this.#context.logs.describeNew(state, logStart, [...this.#placed], writerAt);
     this.#placed.add(placed);

@@ -41,6 +41,7 @@ import { fillSettings, sameSettings } from "./settings.ts";
 import { SortedNames } from "./sorted-names.ts";
 import { Stamps } from "./stamps.ts";
 import {
+  beganElsewhere,
   explainNoSpace,
   nameHasForks,
   nameReserved,
@@ -400,6 +401,7 @@ export class LocalStreams implements Streams<LocalStream> {
     }
     const stream = existing ?? (await (pending ?? this.#start(name, given, requester, wishes)).stream);
     checkNoDraft(stream);
+    if (wishes.startOffset && wishes.startOffset !== stream.log.stored.creation.startOffset) throw beganElsewhere(name);
     await this.#createLog(stream);
     return { stream, created: isNew };
   }

@@ -159,6 +159,15 @@ export function streamExists(name: string, has: StreamSettings, asked: StreamSet
   return new TailraceError("stream_exists", words, { stream: name });
 }
 
+export function beganElsewhere(name: string): TailraceError {
+  const words = {
+    what: `Cannot create stream "${name}"`,
+    why: "it exists, and began at another offset",
+    todo: "Use it as it is, choose another name, or delete it first",
+  };
+  return new TailraceError("stream_exists", words, { stream: name });
+}
+
 /** The name belongs to the draft of a fork. */
 export function nameReserved(name: string): TailraceError {
   const words = {

@@ -379,6 +379,8 @@ export interface CreationWishes {
   readonly writerAt?: string | undefined;
   /** Fail with `stream_exists` if a deleted stream of this name still has forks. */
   readonly unlessForks?: boolean;
+  /** Offset of the first record. Unless it is 0, an existing stream must have begun there too. */
+  readonly startOffset?: number;
 }
 
 /** All streams of a node. System streams can only be read. */

@@ -39,6 +39,7 @@ const catalogueContents = ["policy", "tokens"] as const;
  * - `stream_quotas`: it would misread a quota that ends with `{name}`, and let streams share its limits.
  * - `close_reasons`: it would report every close as done, and drop the reason at its next checkpoint.
  * - `branches`: it would drop the branches of streams, and apply a retention that is paused.
+ * - `start_offsets`: as the catalogue's leader, it would begin a new stream at offset 0.
  */
 const namedFeatures = [
   "view",
@@ -57,6 +58,7 @@ const namedFeatures = [
   "branches",
   "stream_quotas",
   "pull",
+  "start_offsets",
 ] as const;
 
 /**
@@ -113,7 +115,7 @@ const levels = new Map<Level, readonly string[]>([
     ],
   ],
   [secondLevel, ["branches", "stream_quotas"]],
-  [currentLevel, ["uptime", "pull"]],
+  [currentLevel, ["uptime", "pull", "start_offsets"]],
 ]);
 /** Oldest first. A catalogue lists a level only after all earlier ones. */
 export const supportedLevels = [...levels.keys()];

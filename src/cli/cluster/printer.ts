@@ -71,6 +71,7 @@ const blockerWords = new Map<string, string>([
   ["pull", "a subscription for workers was set"],
   ["branches", "a stream was repaired, restored or recovered"],
   ["stream_quotas", "a quota for each stream was set"],
+  ["start_offsets", "a stream was created with a start offset"],
   ["policy", "an access policy was set"],
   ["tokens", "an access token was created"],
   ["recover", "disks were declared lost by cluster recover"],

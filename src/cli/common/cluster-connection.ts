@@ -18,7 +18,7 @@ import {
 import { checkMaxMs } from "../../client/transport/resolver.ts";
 import { checkMayHaveToken, mayHaveToken } from "./bearer-token.ts";
 import { type Connection, closingAfter, NodeTransports, withClient } from "./connection.ts";
-import { givenCredentials } from "./credentials.ts";
+import { type Credentials, givenCredentials } from "./credentials.ts";
 import type { Addresses } from "./options.ts";
 
 /** The first address usually responds within this time. After it, all others are probed together. */
@@ -29,6 +29,8 @@ interface ClusterOptions {
   readonly discovers: boolean;
   /** Delays the discovery. */
   readonly afterMs?: number;
+  /** Default: those of the command. */
+  readonly credentials?: Credentials;
 }
 
 /**
@@ -37,13 +39,13 @@ interface ClusterOptions {
  */
 export function connectToCluster(
   addresses: Addresses,
-  { discovers, afterMs = 0 }: ClusterOptions,
+  { discovers, afterMs = 0, credentials = givenCredentials() }: ClusterOptions,
 ): Connection<NodeClient> {
-  checkAddresses(addresses);
-  const transports = new NodeTransports();
+  checkAddresses(addresses, credentials);
+  const transports = new NodeTransports({ credentials });
   const tailrace = connect(addresses, {
     transport: (address) => transports.to(address),
-    resolver: discovers ? otherNodes(performance.now() + afterMs) : async function* () {},
+    resolver: discovers ? otherNodes(performance.now() + afterMs, credentials) : async function* () {},
     picker: "configured",
   });
   return {
@@ -106,13 +108,13 @@ async function probe(
   }
 }
 
-function checkAddresses(addresses: Addresses): void {
-  if (givenCredentials().token !== undefined) for (const address of addresses) checkMayHaveToken(address);
+function checkAddresses(addresses: Addresses, { token } = givenCredentials()): void {
+  if (token !== undefined) for (const address of addresses) checkMayHaveToken(address);
 }
 
 /** Polls the list of nodes. A watch would count toward the caller's limit on open calls. */
-function otherNodes(startMs: number): Resolver {
-  const hasToken = givenCredentials().token !== undefined;
+function otherNodes(startMs: number, { token }: Credentials): Resolver {
+  const hasToken = token !== undefined;
   let isCluster = false;
   let isDenied = false;
   return async function* (client, signal) {

@@ -12,8 +12,8 @@ import type { SecuredConnection } from "../../http/secured-connection.ts";
 import { ArchiveService } from "../../wire/gen/tailrace/v1/archive_pb.ts";
 import { DebugService } from "../../wire/gen/tailrace/v1/debug_pb.ts";
 import { LogService } from "../../wire/gen/tailrace/v1/log_pb.ts";
-import { checkMayHaveToken } from "./bearer-token.ts";
-import { givenCredentials } from "./credentials.ts";
+import { type BearerToken, checkMayHaveToken } from "./bearer-token.ts";
+import { type Credentials, givenCredentials } from "./credentials.ts";
 import { isExplained, OutputClosedError } from "./exit.ts";
 import { BodyTooLargeError } from "./proxy-limit.ts";
 
@@ -33,6 +33,8 @@ export interface Connection<Services = CommandClient> {
 export interface ConnectOptions {
   /** How long pings may go unanswered. Defaults to 10 s. Raise it for a call that makes the node pause. */
   readonly silenceMaxMs?: number;
+  /** Default: those of the command. */
+  readonly credentials?: Credentials;
 }
 
 /**
@@ -78,15 +80,18 @@ export function servicesOver(transport: Transport): CommandClient {
  * sides less than gRPC.
  */
 export class NodeTransports {
-  readonly #token = givenCredentials().token;
-  readonly #tls = new RenewingTls(givenCredentials());
+  readonly #token: BearerToken | undefined;
+  readonly #tls: RenewingTls;
   readonly #pingIntervalMs: number;
   /** By origin. */
   readonly #clients = new Map<string, Http2Client>();
   /** The credentials of the command's latest append or read. */
-  #presented = { token: this.#token?.current(), certificateVersion: this.#tls.loadedCertificateVersion };
+  #presented: { readonly token: string | undefined; readonly certificateVersion: string };
 
-  constructor({ silenceMaxMs = 10_000 }: ConnectOptions = {}) {
+  constructor({ silenceMaxMs = 10_000, credentials = givenCredentials() }: ConnectOptions = {}) {
+    this.#token = credentials.token;
+    this.#tls = new RenewingTls(credentials);
+    this.#presented = { token: this.#token?.current(), certificateVersion: this.#tls.loadedCertificateVersion };
     this.#pingIntervalMs = silenceMaxMs / 2;
   }
 

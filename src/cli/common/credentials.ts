@@ -26,8 +26,7 @@ export function noticeNoneReadable(noun: string): void {
 }
 
 /** Describes the certificate or token in use, for messages. Undefined if there is none. */
-export function shownCredential(): string | undefined {
-  const { token, cert, isWithoutTls } = given;
+export function shownCredential({ token, cert, isWithoutTls } = given): string | undefined {
   if (token !== undefined) return `the token in ${token.source}`;
   return cert !== undefined && isWithoutTls ? `no credential, because ${cert} needs https:// in --server` : cert;
 }

@@ -16,7 +16,7 @@ export function tidyEnvironment(environment: NodeJS.ProcessEnv): void {
 }
 
 /** Known variables that have no flag, including those of the tests. */
-const withoutFlag = /^TAILRACE_(TOKEN|DEV_PROCESS|TEST_.*)$/;
+const withoutFlag = /^TAILRACE_(TOKEN|FROM_TOKEN|DEV_PROCESS|TEST_.*)$/;
 
 /**
  * Warns about each `TAILRACE_` variable that no command reads, so that a misspelled limit is noticed. The warnings

@@ -5,7 +5,7 @@
 import { Code, ConnectError } from "@connectrpc/connect";
 import { isRefused, type TlsProblem, tlsProblem } from "../../base/http2-errors.ts";
 import { RequestError } from "../../client/index.ts";
-import { givenCredentials, shownCredential } from "./credentials.ts";
+import { type Credentials, givenCredentials, shownCredential } from "./credentials.ts";
 import { exitCodes } from "./exit.ts";
 import { onOneLine } from "./one-line.ts";
 import { BodyTooLargeError, causeOf } from "./proxy-limit.ts";
@@ -33,8 +33,8 @@ export function hasHint(error: unknown): error is Error & { readonly todo: strin
 }
 
 /** A request's failure and its hint, in one line. */
-export function requestMessage(error: RequestError): string {
-  return sentences(whatFailed(error), hintOf(error));
+export function requestMessage(error: RequestError, credentials = givenCredentials()): string {
+  return sentences(whatFailed(error), hintOf(error, credentials));
 }
 
 /** Describes the failure, without a hint on what to do. */
@@ -53,7 +53,7 @@ export function whatFailed(error: RequestError): string {
   }
 }
 
-function hintOf(error: RequestError): string {
+function hintOf(error: RequestError, credentials: Credentials): string {
   if (isUnknownServer(error)) return "Give the address of a node with --server";
   if (error.reason === "TRIM_PAST_SNAPSHOT") return "Trim less, save a later snapshot first, or add --drop-snapshot";
   if (isWebPage(error)) {
@@ -65,23 +65,25 @@ function hintOf(error: RequestError): string {
       // Only a refused connection shows that no node is running. Otherwise a node may hang, or a proxy may be at fault.
       if (isRefused(error))
         return 'Start a node with "tailrace serve", or give the address of a running node with --server';
-      return tlsHintOf(tlsProblem(error)) ?? "Check the address in --server, the node, and any proxy in front of it";
+      return (
+        tlsHintOf(tlsProblem(error), credentials) ??
+        "Check the address in --server, the node, and any proxy in front of it"
+      );
     case "lost":
       return "A change may have taken effect all the same. Try again when the node is back";
     case "refused":
     case "aborted":
-      return error.code === Code.Unauthenticated ? credentialHint(error.todo) : error.todo;
+      return error.code === Code.Unauthenticated ? credentialHint(error.todo, credentials) : error.todo;
   }
 }
 
-function credentialHint(hint: string): string {
-  const shown = shownCredential();
+function credentialHint(hint: string, credentials: Credentials): string {
+  const shown = shownCredential(credentials);
   return shown === undefined ? hint : sentences(hint, `This command presented ${shown}`);
 }
 
 /** The hint for a TLS failure. */
-export function tlsHintOf(problem: TlsProblem | undefined): string | undefined {
-  const { ca, cert } = givenCredentials();
+export function tlsHintOf(problem: TlsProblem | undefined, { ca, cert } = givenCredentials()): string | undefined {
   switch (problem) {
     case "untrusted":
       if (ca === undefined) return "Give the file of the node's certificate authority with --ca";

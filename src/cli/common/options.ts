@@ -38,7 +38,7 @@ export function serverOption(): Option {
     .argParser(parseServers);
 }
 
-function parseServers(text: string): Addresses {
+export function parseServers(text: string): Addresses {
   const [first = "", ...others] = parseList(text);
   return [parseServer(first), ...others.map(parseServer)];
 }

@@ -103,12 +103,13 @@ describe("the recovery on Fly.io", { ...unless(whyNot === undefined, whyNot ?? "
       const command = app.machine(required("--machine")).console(required("-C"));
       if (line.includes(" serve ")) {
         served = command;
-        return await command.untilPrinted("127.0.0.1:8400");
+        return await command.untilPrinted("Ready at");
       }
       await app.until(() => command.ending !== undefined);
       assert.equal(command.ending, 0, `${line}\n${command.output()}`);
-      const [, piped] = line.split(" | tailrace ");
-      if (piped !== undefined) await app.run(piped.split(" "), /^/, command.output());
+    } else if (line.startsWith("tailrace ")) {
+      const withAddress = line.replace(/(\w+)\.vm\.NAME\.internal/, (_, id) => app.machine(id).host.ipv4);
+      await app.run(withAddress.split(" ").slice(1));
     } else {
       assert.ok(["volumes list", "volumes fork", "volumes snapshots list"].some(is), `unknown command: ${line}`);
     }

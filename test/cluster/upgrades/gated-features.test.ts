@@ -98,6 +98,7 @@ test(
         await route(0, "new"),
         await rpc(0, "StreamService/CloseStream", { name: "dead" }),
         await rpc(0, "StreamService/CreateStream", lasting),
+        await rpc(0, "StreamService/CreateStream", { name: "late", startOffset: "7" }),
         await rpc(0, "LogService/Append", delayed(0)),
       ];
       for (const { message } of rejections) assert.match(message, /these nodes can't: n1 \(version .*n2 \(version/);

@@ -69,6 +69,8 @@ import { getSnapshot, setSnapshot } from "./snapshots.ts";
 import { viewablePage } from "./stream-page.ts";
 import { watch } from "./watch.ts";
 
+/** Leaves room for more records than a stream can get, because offsets must stay below 2^53. */
+const startOffsetMax = 2 ** 48;
 const pageSizeMax = 1000;
 const pageSizeDefault = 100;
 /** Limit on the forks that the response to a deletion names. */
@@ -101,7 +103,10 @@ export const streamService = operationsOf(StreamService, {
       operation: "create",
       field: "name",
       settings: ({ settings }) => givenSettings(settings),
-      features: settingFeatures,
+      features: (request) => [
+        ...settingFeatures(request),
+        ...(startOffsetOf(request) > 0 ? (["start_offsets"] as const) : []),
+      ],
     },
     rest: {
       method: "PUT",
@@ -334,9 +339,8 @@ export const streamService = operationsOf(StreamService, {
 
 async function createStream(api: ApiContext, request: CreateStreamRequest, call: Call): Promise<CreateStreamResponse> {
   const settings = givenSettings(request.settings);
-  const { stream, created } = await call.race(
-    openStreams(api).create(request.name, settings, call, call.forwardedWishes),
-  );
+  const wishes = { ...call.forwardedWishes, startOffset: startOffsetOf(request) };
+  const { stream, created } = await call.race(openStreams(api).create(request.name, settings, call, wishes));
   if (!created) api.audit.duplicate(call);
   // The forwarding node describes the stream itself, if its client needs that.
   if (call.routing === "forwarded")
@@ -347,6 +351,11 @@ async function createStream(api: ApiContext, request: CreateStreamRequest, call:
     ? await call.race(describe(stream)).catch(undescribed)
     : givenStream(request, fromPosition(stream.id));
   return create(CreateStreamResponseSchema, { stream: described, created });
+}
+
+function startOffsetOf({ startOffset }: CreateStreamRequest): number {
+  if (startOffset <= startOffsetMax) return Number(startOffset);
+  throw invalidField("start_offset", `${startOffset} is more than ${startOffsetMax}`, "Use a lower offset");
 }
 
 function settingFeatures({ settings }: Pick<CreateStreamRequest, "settings">): GatedFeature[] {

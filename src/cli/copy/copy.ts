@@ -1,0 +1,300 @@
+/**
+ * `tailrace copy`. Decides which streams to copy when, and which failures to outlast. A follower polls the list of
+ * streams, and reads only those that have changed, because a read renews an idle lifetime.
+ * @module
+ */
+import { setMaxListeners } from "node:events";
+import { Code } from "@connectrpc/connect";
+import { concurrently } from "../../base/concurrently.ts";
+import { Semaphore } from "../../base/semaphore.ts";
+import { counted, formatBytes, formatCount } from "../../base/units.ts";
+import { hasTooManyOpen, isDiskFull } from "../../client/common/errors.ts";
+import { backoffMs, patientTriesMax, pause, retryDelays } from "../../client/common/retry.ts";
+import { type Stream, StreamState } from "../../wire/gen/tailrace/v1/stream_pb.ts";
+import { givenCredentials } from "../common/credentials.ts";
+import type { ClientOptions } from "../common/declare.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
+import { sentences, whatFailed } from "../common/failure.ts";
+import { notice } from "../common/notice.ts";
+import type { Addresses } from "../common/options.ts";
+import { printResult } from "../common/output.ts";
+import { exitOnSignals } from "../common/stop-signal.ts";
+import { originInFence, originOf } from "./fence.ts";
+import { hasReason, openSource, Side, SideError, type SourceFlags } from "./side.ts";
+import { StreamCopy } from "./stream-copy.ts";
+import { type CopyContext, findTarget, setFence } from "./target.ts";
+
+interface CopyOptions extends ClientOptions, SourceFlags {
+  readonly from?: Addresses;
+  readonly follow?: boolean;
+  readonly release?: boolean;
+  readonly quiet?: boolean;
+}
+
+/** Each holds two reads and a snapshot in memory. */
+const streamsAtOnce = 16;
+const pollMinMs = 1_000;
+const pollMaxMs = 10_000;
+/** A follower tries a stopped stream again if its source has changed, but at most this often. */
+const stoppedRetryMs = 10_000;
+/** A failed try keeps its slot for this long, which limits the calls to a cluster that is down. */
+const failedTryMinMs = 100;
+const outageNoticeEveryMs = 30_000;
+const progressEveryMs = { once: 2_000, following: 10_000 };
+
+/** Resolves with the exit code. */
+export async function copy(pattern: string, options: CopyOptions): Promise<number> {
+  exitOnSignals();
+  const source = options.from && (await openSource(options.from, options));
+  const target = new Side("target", options.server, givenCredentials());
+  const retries = new Retries(options.follow === true);
+  try {
+    if (source) return await new Run(pattern, { source, target, retries }, options).toEnd();
+    const streams = await retries.run(() => listAll(target, pattern));
+    const latest = await concurrently(streams, streamsAtOnce, ({ name }) =>
+      retries.run(() => findTarget(target, name)),
+    );
+    const copies = latest.flatMap((stream) => (stream && originInFence(stream) ? stream : []));
+    await release(target, copies, retries);
+    await printResult(options, { released: copies.length }, `released ${counted(copies.length, "stream")}`);
+    return exitCodes.ok;
+  } finally {
+    retries.end();
+    source?.close();
+    target.close();
+  }
+}
+
+async function listAll(side: Side, pattern: string): Promise<Stream[]> {
+  const streams: Stream[] = [];
+  for await (const stream of side.list(pattern)) streams.push(stream);
+  return streams;
+}
+
+async function release(target: Side, copies: readonly Stream[], retries: Retries): Promise<void> {
+  await concurrently(copies, streamsAtOnce, (stream) =>
+    retries
+      .run(() => setFence(target, stream, new Uint8Array(0)))
+      .catch((error: unknown) => {
+        if (!hasReason(error, "STREAM_NOT_FOUND", "STREAM_REPLACED")) throw error;
+      }),
+  );
+}
+
+interface Job {
+  readonly copy: StreamCopy;
+  /** The state of the source before the last try. */
+  version: string;
+  sourceEnd: bigint;
+  running?: Promise<void> | undefined;
+  stopped?: { readonly message: string; readonly atMs: number } | undefined;
+}
+
+class Run {
+  readonly #pattern: string;
+  readonly #options: CopyOptions;
+  readonly #retries: Retries;
+  readonly #context: CopyContext;
+  readonly #jobs = new Map<string, Job>();
+  /** Ends the whole command. */
+  #fail: (error: unknown) => void = () => {};
+
+  constructor(
+    pattern: string,
+    { source, target, retries }: { source: Side; target: Side; retries: Retries },
+    options: CopyOptions,
+  ) {
+    this.#pattern = pattern;
+    this.#options = options;
+    this.#retries = retries;
+    const shown = new Set<string>();
+    const differs = (name: string, how: string) => {
+      if (!shown.has(how)) notice(sentences(`the copy of "${name}" ${how}`, "Further such streams are not named"));
+      shown.add(how);
+    };
+    const [follows, releases] = [options.follow === true, options.release === true];
+    this.#context = { source, target, follows, releases, differs, copied: { records: 0, bytes: 0 } };
+  }
+
+  async toEnd(): Promise<number> {
+    const { target, follows, releases, copied } = this.#context;
+    let shown = "";
+    const showProgress = () => {
+      const line = this.#progress();
+      if (!this.#options.quiet && (line !== shown || !follows)) notice(line);
+      shown = line;
+    };
+    const timer = setInterval(showProgress, follows ? progressEveryMs.following : progressEveryMs.once);
+    await new Promise<void>((resolve, reject) => {
+      this.#fail = reject;
+      this.#copyAll().then(resolve, reject);
+    }).finally(() => clearInterval(timer));
+
+    const jobs = [...this.#jobs.values()];
+    const failed = jobs.filter(({ stopped }) => stopped).length;
+    const copies = jobs.flatMap(({ copy }) => copy.target ?? []);
+    // If some streams were released, the source could not stay in use until the others are complete.
+    const released = releases && failed === 0 ? copies : [];
+    await release(target, released, this.#retries);
+    const facts = { streams: jobs.length - failed, ...copied, failed, released: released.length };
+    const text = `copied ${this.#amount()}: ${counted(facts.streams, "stream")} complete, ${formatCount(facts.released)} released`;
+    await printResult(this.#options, facts, text);
+    if (failed > 0)
+      throw new CommandError(
+        `could not copy ${counted(failed, "stream")}. Correct the faults above, then run the command again.`,
+      );
+    if (!releases && !this.#options.quiet)
+      notice("the copies are fenced. To let applications write to them, run the command with --release");
+    return exitCodes.ok;
+  }
+
+  async #copyAll(): Promise<void> {
+    const { source, follows } = this.#context;
+    for (let isFirst = true; !this.#retries.ended.aborted; isFirst = false) {
+      const beganMs = performance.now();
+      const streams = await this.#retries.run(() => listAll(source, this.#pattern), { isUrgent: true });
+      if (streams.length === 0 && isFirst) {
+        const why = `the source has no stream that matches ${this.#pattern}, and that you may view`;
+        if (!follows) throw new CommandError(`${why}.`, exitCodes.notFound);
+        notice(`${why}. Waiting`);
+      }
+      const names = new Set(streams.map(({ name }) => name));
+      for (const [name, job] of this.#jobs) if (!names.has(name) && !job.running) this.#jobs.delete(name);
+      for (const stream of streams) this.#startIfChanged(stream);
+      if (!follows) return void (await Promise.all([...this.#jobs.values()].map(({ running }) => running)));
+      // The source gets as long a rest as the list has taken.
+      await pause(Math.min(Math.max(pollMinMs, performance.now() - beganMs), pollMaxMs), this.#retries.ended);
+    }
+  }
+
+  #startIfChanged(stream: Stream): void {
+    const { name, id, highWatermark, closed, snapshot, keptUntil, state } = stream;
+    const job = this.#jobs.get(name) ?? { copy: new StreamCopy(this.#context, name), version: "", sourceEnd: 0n };
+    this.#jobs.set(name, job);
+    if (this.#context.follows && state === StreamState.UNAVAILABLE) return;
+    job.sourceEnd = highWatermark;
+    // A try of a stopped stream may itself move `keptUntil`.
+    const content = [
+      id,
+      originOf(stream).branchedMicros,
+      highWatermark,
+      closed,
+      snapshot?.offset,
+      snapshot?.hash,
+    ].join();
+    const version = `${content} ${keptUntil?.seconds}`;
+    const waits =
+      job.stopped && (job.version.startsWith(`${content} `) || performance.now() < job.stopped.atMs + stoppedRetryMs);
+    if (job.running || waits || job.version === version) return;
+    job.version = version;
+    job.running = this.#catchUp(job)
+      .catch(this.#fail)
+      .finally(() => {
+        job.running = undefined;
+      });
+  }
+
+  async #catchUp(job: Job): Promise<void> {
+    const { copy } = job;
+    try {
+      await this.#retries.run(() => copy.catchUp(), { progress: () => copy.end });
+      if (job.stopped) notice(`copying "${copy.name}" again`);
+      job.stopped = undefined;
+    } catch (error) {
+      if (!(error instanceof CommandError) || concernsAll(error)) throw error;
+      const message = `cannot copy "${copy.name}": ${error.message}`;
+      if (!this.#pattern.endsWith("*")) throw new CommandError(message, error.exitCode);
+      if (hasReason(error, "STREAM_NOT_FOUND") && error.role === "source") {
+        notice(`"${copy.name}" was deleted at the source, so its copy may be incomplete or missing`);
+        return void this.#jobs.delete(copy.name);
+      }
+      if (job.stopped?.message !== message) notice(message);
+      job.stopped = { message, atMs: performance.now() };
+    }
+  }
+
+  #amount(): string {
+    const { records, bytes } = this.#context.copied;
+    return `${counted(records, "record")} (${formatBytes(bytes)})`;
+  }
+
+  #progress(): string {
+    const jobs = [...this.#jobs.values()];
+    const behind = jobs.filter(({ running, stopped }) => running && !stopped);
+    const left = behind.reduce((sum, { copy, sourceEnd }) => sum + Math.max(Number(sourceEnd - copy.end), 0), 0);
+    const stopped = jobs.filter((job) => job.stopped).length;
+    const streams = `${formatCount(jobs.length - behind.length - stopped)} of ${counted(jobs.length, "stream")} up to date`;
+    return `copied ${this.#amount()}, up to ${formatCount(left)} to go: ${streams}${stopped > 0 ? `, ${formatCount(stopped)} stopped` : ""}`;
+  }
+}
+
+/** Whether the other streams would fail in the same way. */
+function concernsAll(error: CommandError): boolean {
+  if (!(error instanceof SideError)) return error.exitCode === exitCodes.usage;
+  return error.failure.detail === undefined || error.failure.code === Code.Unauthenticated;
+}
+
+/** Limits the concurrent tasks, and repeats them after a failure that may pass: for a minute, or forever in a follower. */
+class Retries {
+  readonly #follows: boolean;
+  readonly #slots = new Semaphore(streamsAtOnce);
+  readonly #ended = new AbortController();
+  readonly #noticedAtMs = { source: Number.NEGATIVE_INFINITY, target: Number.NEGATIVE_INFINITY };
+
+  constructor(follows: boolean) {
+    this.#follows = follows;
+    // Each waiting stream listens for the end.
+    setMaxListeners(0, this.#ended.signal);
+  }
+
+  get ended(): AbortSignal {
+    return this.#ended.signal;
+  }
+
+  /**
+   * @param options.progress The minute starts again when its result changes.
+   * @param options.isUrgent The task needs no slot.
+   */
+  async run<T>(task: () => Promise<T>, { progress = (): bigint => 0n, isUrgent = false } = {}): Promise<T> {
+    let delayAfter = retryDelays(patientTriesMax);
+    for (let failedTries = 0; ; failedTries++) {
+      const before = progress();
+      let delayMs: number | undefined;
+      if (!isUrgent) await this.#slots.acquire();
+      try {
+        this.ended.throwIfAborted();
+        return await task();
+      } catch (error) {
+        if (!(error instanceof SideError) || !this.#mayPass(error)) throw error;
+        if (progress() !== before) [failedTries, delayAfter] = [0, retryDelays(patientTriesMax)];
+        delayMs = this.#follows
+          ? Math.max(backoffMs(failedTries), error.failure.retryAfterMs)
+          : delayAfter(error.failure);
+        if (delayMs === undefined) throw error;
+        this.#noticeOutage(error);
+        await pause(failedTryMinMs, this.ended);
+      } finally {
+        if (!isUrgent) this.#slots.release();
+      }
+      await pause(delayMs, this.ended);
+    }
+  }
+
+  end(): void {
+    this.#ended.abort();
+  }
+
+  #mayPass({ role, failure, isMisconfigured }: SideError): boolean {
+    if (isMisconfigured) return false;
+    if (failure.isWorthATry || hasTooManyOpen(failure) || (this.#follows && isDiskFull(failure))) return true;
+    // A late append or another run has changed the target. The next try examines it again.
+    return role === "target" && failure.reason === "OFFSET_TAKEN";
+  }
+
+  #noticeOutage({ role, failure }: SideError): void {
+    const nowMs = performance.now();
+    if (nowMs < this.#noticedAtMs[role] + outageNoticeEveryMs) return;
+    this.#noticedAtMs[role] = nowMs;
+    notice(sentences(`at the ${role}: ${whatFailed(failure)}`, "Trying again"));
+  }
+}

@@ -96,7 +96,7 @@ class Reader:
             self._end_offset = int(response.get("highWatermark", 0))
 
 
-def fields_of(record: Json, append_time: datetime) -> dict[str, Any]:
+def fields_of(record: Json, append_time: datetime | None) -> dict[str, Any]:
     return {
         "value": base64.b64decode(record.get("value", "")),
         "key": base64.b64decode(record["key"]) if "key" in record else None,

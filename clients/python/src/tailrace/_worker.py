@@ -307,10 +307,12 @@ async def _call(function: Callable[..., object], *arguments: Any) -> None:
 
 def _record_of(response: Json, received: Json) -> LeasedRecord:
     offset, record = int(received.get("offset", 0)), received.get("record", {})
+    # A close has no append time.
+    append_time = datetime_of(received["appendTime"]) if "appendTime" in received else None
     return LeasedRecord(
         offset=offset,
         position=Position(offset + 1, int(response["streamId"])),
         stream=response["stream"],
         deliveries=received["deliveries"],
-        **fields_of(record, datetime_of(received["appendTime"])),
+        **fields_of(record, append_time),
     )

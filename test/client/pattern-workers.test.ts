@@ -3,7 +3,8 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { after, before, type TestContext, test } from "node:test";
-import type { Transport } from "@connectrpc/connect";
+import { Code, ConnectError, type Transport } from "@connectrpc/connect";
+import { pause } from "../../src/base/backoff.ts";
 import {
   connect,
   headerText,
@@ -246,7 +247,9 @@ test("a worker rejects a subscription with other settings, and ends when its own
   });
   await assert.rejects(start("other/*"), differs("streams"));
   await assert.rejects(start("taken/*", { order: "key" }), differs("order"));
-  await assert.rejects(start("taken/*", { onClose: () => {} }), differs("events"));
+  await assert.rejects(start("taken/*", { onClose: () => {} }), differs("onClose"));
+  await assert.rejects(start("taken/*", { deadLetters: "taken/failed" }), /the pattern covers the dead-letter stream/);
+  assert.equal(await tailrace.stream("taken/failed").describe(), undefined);
   await assert.rejects(start("taken/*", { order: undefined }), /order must be "stream" or "key"/);
   await assert.rejects(start("taken/a"), { reason: "INVALID_FIELD", todo: "For one stream, call stream(name).work()" });
   await assert.rejects(
@@ -299,6 +302,29 @@ test("the busy workers of a client leave room in Bun's 256 requests", { timeout 
   await Promise.all(working);
   await node.end("SIGKILL");
   assert.ok(most <= 64 + names.length, `${most} calls`);
+});
+
+test("a lease whose response is lost is undone, although several tries meet a frozen node", { timeout }, async (t) => {
+  const node = await startNode({ data: temporaryFolder() });
+  t.after(() => node.end("SIGKILL"));
+  const real = createFetchTransport({ baseUrl: node.url });
+  let [isLost, frozenTries] = [false, 3];
+  const unary: Transport["unary"] = async (method, signal, timeoutMs, ...rest) => {
+    if (method.name === "ReleaseRecords" && frozenTries-- > 0) {
+      await pause(timeoutMs ?? timeout, signal);
+      throw new ConnectError("no response", Code.DeadlineExceeded);
+    }
+    const response = await real.unary(method, signal, timeoutMs, ...rest);
+    if (isLost || !Object(response.message).records?.length) return response;
+    isLost = true;
+    throw new ConnectError("no response", Code.DeadlineExceeded);
+  };
+  await using client = connect(node.url, { transport: { unary, stream: (...call) => real.stream(...call) } });
+  await client.stream("lost/a").append(Uint8Array.of(1));
+  const stop = new AbortController();
+  const options = { order: "stream", leaseMs: 600_000, signal: stop.signal } as const;
+  await client.work("lost/*", "lost", ({ deliveries }) => stop.abort({ deliveries }), options);
+  assert.deepEqual([stop.signal.reason, frozenTries < 0], [{ deliveries: 1 }, true]);
 });
 
 test("an older node is named as the cause", { timeout, ...needsRelease(fifthReleasedCommit) }, async (t) => {

@@ -89,19 +89,28 @@ export async function setUpSubscription(
     order: settings.order === "stream" ? PushOrder.STREAM : PushOrder.KEY,
     events: (onClose ? PushEvents.BOTH : PushEvents.RECORDS) as PushEvents,
   };
+  if (settings.deadLetters?.startsWith(name.stream.slice(0, -1))) {
+    const why = `the pattern covers the dead-letter stream "${settings.deadLetters}"`;
+    throw invalidWork(name.stream, why, "Choose a name outside the pattern", "dead_letter_stream");
+  }
   for (let failedTries = 0; ; ) {
     try {
       const known = await findSubscription(client, name, signal);
       if (onClose && known?.events === PushEvents.CLOSES) fixed.events = known.events;
       const field = (Object.keys(fixed) as (keyof typeof fixed)[]).find((key) => known && known[key] !== fixed[key]);
       if (field) {
-        const why = `subscription "${name.group}" differs in "${field}"`;
+        const why = `subscription "${name.group}" differs in "${field === "events" ? "onClose" : field}"`;
         throw invalidWork(name.stream, why, "Use its settings, or another name", field);
       }
       const changes = await changesFor(client, known, settings, signal);
       if (known && !changes) return;
       const request = { ...fixed, ...changes, name: name.group, from: start };
-      await whenStarted(() => client.push.setSubscription(request, { signal, timeoutMs: changeMaxMs }), signal);
+      const set = () => client.push.setSubscription(request, { signal, timeoutMs: changeMaxMs });
+      await whenStarted(set, signal).catch((error: unknown) => {
+        const failure = toRequestError(error, signal);
+        const needs = `A worker needs "read" on all of "${name.stream}", and "configure" to set its subscription`;
+        throw failure.reason === "DENIED" ? inContext(needs, failure) : failure;
+      });
       return;
     } catch (error) {
       const failure = toRequestError(error, signal);

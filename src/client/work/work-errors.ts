@@ -17,7 +17,8 @@ export class PermanentError extends Error {
 export type WorkErrorKind = keyof typeof problems;
 
 const problems = {
-  leaseLost: "its lease was lost, because handlers blocked or no node answered for too long. Raise leaseMs",
+  leaseLost:
+    "its lease was lost. Unless its stream was deleted, handlers blocked or no node answered for too long: raise leaseMs",
   notAcknowledged: "its handler succeeded, but the acknowledgement failed",
   timedOut: "its handler exceeded handlerTimeoutMs",
   stopped: "its handler was still running at the deadline of the stop",

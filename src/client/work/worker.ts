@@ -37,6 +37,8 @@ import { PermanentError, WorkError } from "./work-errors.ts";
 /** A record that is leased to this worker. */
 export interface LeasedRecord<Out> extends StoredRecord<Out> {
   readonly stream: string;
+  /** With the offset, it identifies the record: a stream that is deleted and created again has a higher id. */
+  readonly streamId: bigint;
   /** Number of deliveries, including this one. If it is above 1, another worker may have started on the record. */
   readonly deliveries: number;
   /** Aborts with a `WorkError` if the lease is lost, at `handlerTimeoutMs`, and at the deadline of a stop. */
@@ -125,6 +127,9 @@ const retryMaxMs = 5 * 60_000;
 const releaseMaxMs = 500;
 /** How long to try undoing a receive call. After that, its records wait for their lease. */
 const undoMaxMs = 3_000;
+/** A pattern's worker tries that often while it runs, in short tries: a load balancer may send some to a frozen node. */
+const patternUndosMax = 4;
+const patternUndoTryMs = 1_000;
 
 /** The open receive calls of each client, by its `working`. */
 const clientCalls = new WeakMap<PendingWork, Set<Call>>();
@@ -382,10 +387,13 @@ class Worker<Out> {
   /** Gives back the records of a call whose response didn't arrive. Never rejects. */
   async #undo(receiveId: bigint, streamId: bigint | undefined): Promise<void> {
     const request = { ...this.#name, streamId, receiveId };
-    const signal = AbortSignal.any([this.#ended.signal, AbortSignal.timeout(undoMaxMs)]);
-    await whenAnswered(() => this.#context.client.consumers.releaseRecords(request, { signal }), signal).catch(
-      () => {},
-    );
+    const { client, subscription } = this.#context;
+    for (let left = subscription ? patternUndosMax : 1; left > 0; left--) {
+      const signal = AbortSignal.any([this.#ended.signal, AbortSignal.timeout(undoMaxMs)]);
+      const options = { signal, ...(subscription && { timeoutMs: patternUndoTryMs }) };
+      await whenAnswered(() => client.consumers.releaseRecords(request, options), signal).catch(() => {});
+      if (!signal.aborted || this.#stop.signal.aborted) return;
+    }
   }
 
   /** Starts the records of a lease. Resolves when another call may take the place of this one. */
@@ -488,9 +496,9 @@ class Worker<Out> {
       const inputs: LeasedRecord<Out>[] = [];
       for (const { record, decoded } of jobs) {
         if (decoded.status === "rejected") throw decoded.reason;
-        const [{ value }, { stream }] = [decoded, record.lease];
+        const [{ value }, { stream }, { streamId }] = [decoded, record.lease, record.lease.name];
         if (typeof value === "string") run = () => this.#context.subscription?.onClose?.(stream, value);
-        else inputs.push({ ...value, stream, deliveries: record.deliveries, signal });
+        else inputs.push({ ...value, stream, streamId, deliveries: record.deliveries, signal });
       }
       await new Promise((resolve, reject) => {
         // A lost lease only aborts the signal. These two also end the wait for the handler.

@@ -29,6 +29,9 @@ _ACKNOWLEDGE_AFTER_S = 0.05
 _RENEW_MIN_S = 5.0
 """Time to leave a silent node, even if a blocking handler has used up the lease."""
 _UNDO_MAX_S = 3.0
+_FAILED_UNDO_MAX_S = 12.0
+_UNDO_PATIENCE_S = 0.5
+"""A load balancer may send some tries to a frozen node."""
 _RELEASE_MAX_S = 1.0
 """After the deadline of a stop, the worker has this long to release its records."""
 _RETRY_MAX_S = 300
@@ -223,7 +226,8 @@ class Worker:
         self._calls.discard(call)
         if call.cancelled() or getattr(call.exception(), "may_be_stored", False):
             with contextlib.suppress(TailraceError, asyncio.TimeoutError):
-                await asyncio.wait_for(self._nodes.call("ConsumerService/ReleaseRecords", name), _UNDO_MAX_S)
+                undo = self._nodes.call("ConsumerService/ReleaseRecords", name, patience_s=_UNDO_PATIENCE_S)
+                await asyncio.wait_for(undo, _UNDO_MAX_S if call.cancelled() else _FAILED_UNDO_MAX_S)
         return {} if call.cancelled() else call.result()
 
     async def _process(self, lease: _Lease, is_alone: bool) -> None:

@@ -110,6 +110,9 @@ describe("the outbox", { ...needsPostgres, ...needsPrograms("psql"), ...needs(do
       async () => (await rowsOf("select cents from order_totals"))[0]?.cents === "2400",
       () => worker.output(),
     );
+    await tailrace.stream("orders/7").delete();
+    shell.run(page, "npx bun pay.ts", bun);
+    await until(async () => (await rowsOf("select cents from order_totals"))[0]?.cents === "3600");
     await rowsOf("truncate payments, order_totals");
   });
 
@@ -280,7 +283,7 @@ describe("the outbox", { ...needsPostgres, ...needsPrograms("psql"), ...needs(do
     await push.replaySubscription({ name: "totals", from: {} });
     await until(async () => (await push.getSubscription({ name: "totals" })).subscription?.lag === 0n);
     assert.deepEqual(
-      await rowsOf("select * from order_totals where stream like 'orders/k%' order by 1"),
+      await rowsOf("select stream, cents, last_offset from order_totals where stream like 'orders/k%' order by 1"),
       orders.map(({ payments: _, ...total }) => total),
     );
   });

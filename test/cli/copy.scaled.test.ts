@@ -253,7 +253,7 @@ test("a stream stops instead of mixing histories or shifting offsets, and the ot
   for (const why of [
     /"stop\/replaced": the source was deleted and created again/,
     /"stop\/trimmed": the source has trimmed the records from offset 1 on/,
-    /"stop\/taken": the target has records, and is not a fenced copy/,
+    /"stop\/taken": the target has records, and is not a fenced copy\. Save any records/,
     /"stop\/fenced": another writer has fenced the target/,
     /"stop\/shifted": the target begins at offset 0, the source at 2/,
   ])
@@ -318,6 +318,9 @@ test("a follower outlasts outages of both sides, and a standby is released witho
     return closed && snapshot !== undefined;
   });
   await assertEqual("standby/a", "standby/b");
+  // The source of this copy is idle.
+  await target.client().streams.deleteStream({ name: "standby/a" });
+  await untilEnd("standby/a", 3);
   follower.kill("SIGTERM");
   assert.equal((await follower.ended).code, 143);
 
@@ -389,6 +392,8 @@ test("each side gets its own credentials, and errors name the side's flags", opt
   assert.match(anonymous, /at the source: /);
   assert.doesNotMatch(anonymous, /presented/);
   assert.match(shell.sh(`${command} --from-ca ${from.ca} --from-token-file from.token --release`), /^copied 1 record/);
+  const partly = `${command.replace("copy secret", "copy 'sec*'")} --from-ca ${from.ca} --from-token-file from.token 2>&1`;
+  assert.match(shell.sh(partly, [1]), /you may not read all of sec\* at the source/);
   const withCertificates = `tailrace copy secret ${to.admin} ${from.admin.replace("--server", "--from").replace(/--(ca|cert|key)/g, "--from-$1")} --release`;
   assert.match(shell.sh(withCertificates), /^copied 0 records/);
 });

@@ -35,6 +35,7 @@ interface CopyOptions extends ClientOptions, SourceFlags {
 const streamsAtOnce = 16;
 const pollMinMs = 1_000;
 const pollMaxMs = 10_000;
+const targetListEveryMs = 5_000;
 /** A follower tries a stopped stream again if its source has changed, but at most this often. */
 const stoppedRetryMs = 10_000;
 /** A failed try keeps its slot for this long, which limits the calls to a cluster that is down. */
@@ -87,6 +88,8 @@ interface Job {
   version: string;
   sourceEnd: bigint;
   running?: Promise<void> | undefined;
+  /** Whether the last list of the target had the stream. */
+  hadTarget?: boolean;
   stopped?: { readonly message: string; readonly atMs: number } | undefined;
 }
 
@@ -96,6 +99,7 @@ class Run {
   readonly #retries: Retries;
   readonly #context: CopyContext;
   readonly #jobs = new Map<string, Job>();
+  #targetListedAtMs = Number.NEGATIVE_INFINITY;
   /** Ends the whole command. */
   #fail: (error: unknown) => void = () => {};
 
@@ -121,7 +125,7 @@ class Run {
     let shown = "";
     const showProgress = () => {
       const line = this.#progress();
-      if (!this.#options.quiet && (line !== shown || !follows)) notice(line);
+      if (!this.#options.quiet && this.#jobs.size > 0 && (line !== shown || !follows)) notice(line);
       shown = line;
     };
     const timer = setInterval(showProgress, follows ? progressEveryMs.following : progressEveryMs.once);
@@ -150,6 +154,11 @@ class Run {
 
   async #copyAll(): Promise<void> {
     const { source, follows } = this.#context;
+    const prefix = this.#pattern.endsWith("*") ? this.#pattern.slice(0, -1) : undefined;
+    if (prefix !== undefined && (await this.#retries.run(() => source.mayViewAll(prefix))) === false) {
+      const why = `you may not read all of ${this.#pattern} at the source, so streams could be left out`;
+      throw new CommandError(`${why}. Use a narrower pattern, or other credentials.`);
+    }
     for (let isFirst = true; !this.#retries.ended.aborted; isFirst = false) {
       const beganMs = performance.now();
       const streams = await this.#retries.run(() => listAll(source, this.#pattern), { isUrgent: true });
@@ -160,10 +169,29 @@ class Run {
       }
       const names = new Set(streams.map(({ name }) => name));
       for (const [name, job] of this.#jobs) if (!names.has(name) && !job.running) this.#jobs.delete(name);
+      if (follows) await this.#forgetDeletedCopies();
       for (const stream of streams) this.#startIfChanged(stream);
       if (!follows) return void (await Promise.all([...this.#jobs.values()].map(({ running }) => running)));
       // The source gets as long a rest as the list has taken.
       await pause(Math.min(Math.max(pollMinMs, performance.now() - beganMs), pollMaxMs), this.#retries.ended);
+    }
+  }
+
+  /** Otherwise a copy that was deleted at the target would be missing until its source changes. */
+  async #forgetDeletedCopies(): Promise<void> {
+    if (performance.now() < this.#targetListedAtMs + targetListEveryMs) return;
+    const idle = [...this.#jobs.values()].filter(({ running }) => !running);
+    if (idle.length === 0) return;
+    const list = () =>
+      listAll(this.#context.target, this.#pattern).catch((error: unknown) =>
+        hasReason(error, "STREAM_NOT_FOUND") ? [] : Promise.reject(error),
+      );
+    const names = new Set((await this.#retries.run(list, { isUrgent: true })).map(({ name }) => name));
+    this.#targetListedAtMs = performance.now();
+    for (const job of idle) {
+      const { name, target } = job.copy;
+      if (!names.has(name) && (target !== undefined || job.hadTarget)) this.#jobs.delete(name);
+      job.hadTarget = names.has(name);
     }
   }
 

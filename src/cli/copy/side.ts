@@ -3,7 +3,7 @@
  * @module
  */
 import { setMaxListeners } from "node:events";
-import type { CallOptions } from "@connectrpc/connect";
+import { type CallOptions, Code } from "@connectrpc/connect";
 import { present } from "../../base/assert.ts";
 import { tlsProblem } from "../../base/http2-errors.ts";
 import { stalenessOf } from "../../client/common/errors.ts";
@@ -61,6 +61,16 @@ export class Side {
       this.call(({ streams }, options) => streams.listStreams({ ...request, pageToken }, options).then(unlessStale)),
     );
     for await (const { streams } of pages) yield* streams;
+  }
+
+  /** A list silently omits the streams that the caller may not view. Undefined if the node can't tell. */
+  async mayViewAll(prefix: string): Promise<boolean | undefined> {
+    const caller = await this.call(({ access }, options) => access.getCaller({}, options)).catch((error: unknown) =>
+      error instanceof SideError && error.failure.code === Code.Unimplemented ? undefined : Promise.reject(error),
+    );
+    if (caller === undefined || caller.permissionsIncomplete) return undefined;
+    const covers = (pattern: string) => pattern.endsWith("*") && prefix.startsWith(pattern.slice(0, -1));
+    return caller.permissions.some(({ operation, streams }) => /^(view|read)$/.test(operation) && streams.some(covers));
   }
 
   async describe(name: string): Promise<Stream> {

@@ -25,7 +25,8 @@ export interface CopyContext {
   differs(name: string, how: string): void;
 }
 
-export const deleteHint = "Delete the stream at the target, and copy it again";
+export const deleteHint =
+  'Save any records that only the target has, with "tailrace streams fork". Then delete its stream, and copy it again';
 const noBytes = new Uint8Array(0);
 /** The settings that delete or reject records. */
 const comparedSettings = ["retentionAgeS", "retentionBytes", "idleTtlS", "expiresAt", "contentType"] as const;
@@ -144,7 +145,7 @@ function checkOrigin(source: Stream, target: Stream): void {
 
 export function otherHistory({ highWatermark }: Stream): CommandError {
   const why = `the source has lost or replaced records that the copy has, below offset ${highWatermark}`;
-  return new CommandError(`${why}. Save them if you need them. ${deleteHint}.`);
+  return new CommandError(`${why}. ${deleteHint}.`);
 }
 
 async function hasAllOf(context: CopyContext, source: Stream, target: Stream): Promise<boolean> {

@@ -67,7 +67,8 @@ describe("the published package", needs(downloads.npmPackages), () => {
     const files = fs.readdirSync(installed, { recursive: true, encoding: "utf8" });
     const pages = files.filter((file) => file.endsWith(".md"));
     const links = pages.flatMap((page) => {
-      const text = fs.readFileSync(path.join(installed, page), "utf8");
+      // Go's generics look like links.
+      const text = fs.readFileSync(path.join(installed, page), "utf8").replace(/^```.*?^```/gms, "");
       const targets = [...text.matchAll(/\]\(([^)#\s]+)/g)].map(([, target = ""]) => target);
       const local = targets.filter((target) => !/^[a-z]+:/.test(target));
       return local.map((target) => ({ page, target, file: path.join(path.dirname(page), target) }));

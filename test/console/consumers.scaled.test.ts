@@ -177,6 +177,8 @@ describe("the console's consumers", ifChromium, () => {
 
       await button(page, "Delete cursor audit of moved").press("Enter");
       await page.getByText("Its position in moved is lost: offset 30").waitFor();
+      await api.consumers.setCursor({ stream, cursor: "audit", offset: 29n });
+      await page.getByText("Its position in moved is lost: offset 29").waitFor();
       await checkLooks(page, "consumers-delete");
       await button(page, "Delete cursor").press("Enter");
       await page.getByText("No cursors").waitFor();

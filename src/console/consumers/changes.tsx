@@ -7,7 +7,7 @@ import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { counted } from "../../base/units.ts";
 import { useMay } from "../core/caller.ts";
-import type { RequestOptions } from "../core/query.ts";
+import { liveMs, type RequestOptions, useQuery } from "../core/query.ts";
 import { Button } from "../ui/button.tsx";
 import { FormDialog } from "../ui/dialog.tsx";
 import { toast } from "../ui/toast.tsx";
@@ -60,6 +60,8 @@ const deletionEffects = {
 };
 
 function DeleteDialog<Item extends Consumer>({ kind, item, onClose }: ChangeProps<Item>): VNode {
+  // The item is that of the last poll before the click.
+  const current = useQuery((call) => kind.get(item, call), [], { everyMs: liveMs }).data ?? item;
   async function remove(call: RequestOptions): Promise<void> {
     await kind.delete(item, call);
     toast(`Deleted ${kind.noun} ${item.name}`);
@@ -73,8 +75,8 @@ function DeleteDialog<Item extends Consumer>({ kind, item, onClose }: ChangeProp
       onClose={onClose}
     >
       <p>
-        Its position in <strong>{item.stream}</strong> is lost: offset {String(kind.progressOf(item).oldestOffset)}
-        {item.lag ? `, with ${counted(item.lag, "record")} to go` : ""}. {deletionEffects[kind.noun]}
+        Its position in <strong>{item.stream}</strong> is lost: offset {String(kind.progressOf(current).oldestOffset)}
+        {current.lag ? `, with ${counted(current.lag, "record")} to go` : ""}. {deletionEffects[kind.noun]}
       </p>
     </FormDialog>
   );

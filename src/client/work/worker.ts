@@ -345,8 +345,8 @@ class Worker<Out> {
     const maxRecords = this.#isInOrder ? Math.max(batchSize, orderedLeaseRecords) : call.slots;
     const request = { ...this.#name, streamId, receiveId, mustExist, leaseMs, maxRecords, waitMs };
     if (subscription) request.waitMs = patternWaitMs;
-    // The allowance grows after each failure, because the link may just be slow.
-    const lateMs = Math.min(subscription ? patternWaitMs * 2 ** failedTries : Infinity, responseMaxMs);
+    // The allowance grows, because the link may just be slow. But a load balancer may have sent a few tries to a frozen node.
+    const lateMs = Math.min(subscription ? patternWaitMs * 2 ** Math.floor(failedTries / 3) : Infinity, responseMaxMs);
     const timeoutMs = request.waitMs + lateMs;
     // The first call doesn't wait, so that the worker knows its group before that can be deleted. Nor does a
     // retry, so that the client is online again at once.

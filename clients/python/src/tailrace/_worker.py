@@ -30,8 +30,8 @@ _RENEW_MIN_S = 5.0
 """Time to leave a silent node, even if a blocking handler has used up the lease."""
 _UNDO_MAX_S = 3.0
 _FAILED_UNDO_MAX_S = 12.0
-_UNDO_PATIENCE_S = 0.5
-"""A load balancer may send some tries to a frozen node."""
+_LEASE_PATIENCE_S = 0.5
+"""It doubles with each try, and a load balancer may send several tries to a frozen node."""
 _RELEASE_MAX_S = 1.0
 """After the deadline of a stop, the worker has this long to release its records."""
 _RETRY_MAX_S = 300
@@ -119,7 +119,9 @@ class _Lease:
 
     async def change(self, method: str, records: list[LeasedRecord], **fields: object) -> None:
         request = self._name | fields | {"offsets": [record.offset for record in records]}
-        if records and (await self._nodes.call(method, request)).get("lostOffsets"):
+        # A repeated release would report its records as lost.
+        patience_s = PATIENCE_S if method.endswith("ReleaseRecords") else _LEASE_PATIENCE_S
+        if records and (await self._nodes.call(method, request, patience_s=patience_s)).get("lostOffsets"):
             hint = "Raise lease, and don't block the event loop"
             raise WorkError("The record may run again: its lease was lost", {"todo": hint})
 
@@ -226,7 +228,7 @@ class Worker:
         self._calls.discard(call)
         if call.cancelled() or getattr(call.exception(), "may_be_stored", False):
             with contextlib.suppress(TailraceError, asyncio.TimeoutError):
-                undo = self._nodes.call("ConsumerService/ReleaseRecords", name, patience_s=_UNDO_PATIENCE_S)
+                undo = self._nodes.call("ConsumerService/ReleaseRecords", name, patience_s=_LEASE_PATIENCE_S)
                 await asyncio.wait_for(undo, _UNDO_MAX_S if call.cancelled() else _FAILED_UNDO_MAX_S)
         return {} if call.cancelled() else call.result()
 

@@ -30,13 +30,33 @@ type ReadChange = Omit<PositionedChange, "change"> & { readonly change: MetaChan
 export type CatalogueEvent =
   | { readonly kind: "created"; readonly stream: StoredStream }
   /** The stream's entry changed, for example its nodes, or its deletion began. */
-  | { readonly kind: "changed"; readonly stream: StoredStream }
+  | { readonly kind: "changed"; readonly stream: StoredStream; readonly before: StoredStream }
   | { readonly kind: "deleted"; readonly stream: StoredStream };
+
+/** An entry as a pass sees it. The object may be reused for the next entry, so a caller must not keep it. */
+export interface EntryFacts extends Omit<StoredStream, "creation"> {
+  /** Costs more than the other fields. */
+  readonly name: string;
+}
 
 /** The view for other layers: the facts (policy, tokens, voters, features), the placement, and the streams. */
 export interface CatalogueView
   extends Readonly<
-    Pick<Catalogue, "end" | "facts" | "latestFacts" | "uses" | "size" | "stream" | "streams" | "nodesOf">
+    Pick<
+      Catalogue,
+      | "end"
+      | "facts"
+      | "latestFacts"
+      | "uses"
+      | "size"
+      | "stream"
+      | "streams"
+      | "nodesOf"
+      | "idOf"
+      | "peek"
+      | "scan"
+      | "byName"
+    >
   > {
   readonly placement: PlacementView;
   readonly paused: ReadonlyMap<number, string>;
@@ -86,6 +106,26 @@ export class Catalogue {
 
   stream(id: number): StoredStream | undefined {
     return this.#byId.get(id);
+  }
+
+  idOf(name: string): number | undefined {
+    return this.#idsByName.get(name);
+  }
+
+  /** Cheaper than `stream`. The result is valid until the next call or `await`. */
+  peek(id: number): EntryFacts | undefined {
+    const stream = this.#byId.get(id);
+    return stream && { ...stream, name: stream.creation.name };
+  }
+
+  /** The entries from `startId` on, in the order of their ids. The catalogue may change between two of them. */
+  *scan(startId = 0): Iterable<EntryFacts> {
+    for (const stream of this.#byId.values()) if (stream.id >= startId) yield { ...stream, name: stream.creation.name };
+  }
+
+  /** The entries from the name `start` on, in the order of their names, drafts included. The catalogue must not change meanwhile. */
+  byName(start: string): Iterable<EntryFacts> {
+    return [...this.scan()].filter(({ name }) => name >= start).sort((a, b) => (a.name < b.name ? -1 : 1));
   }
 
   /** The nodes that hold a stream, the preferred leader first. Empty if it is unknown, or has no placement. */
@@ -205,7 +245,7 @@ export class Catalogue {
     this.#byId.set(stream.id, stream);
     this.#count(stream, 1);
     if (entry.nodes !== before?.nodes) this.placement.version += 1;
-    return { kind: before ? "changed" : "created", stream };
+    return eventOf(stream, before);
   }
 
   #remove(id: number): CatalogueEvent[] {
@@ -252,8 +292,12 @@ export function differences(before: Catalogue, after: Catalogue): CatalogueEvent
   for (const stream of before.streams()) {
     if (!after.stream(stream.id)) events.push({ kind: "deleted", stream });
   }
-  for (const stream of after.streams()) events.push({ kind: before.stream(stream.id) ? "changed" : "created", stream });
+  for (const stream of after.streams()) events.push(eventOf(stream, before.stream(stream.id)));
   return events;
+}
+
+function eventOf(stream: StoredStream, before: StoredStream | undefined): CatalogueEvent {
+  return before ? { kind: "changed", stream, before } : { kind: "created", stream };
 }
 
 /** A prefix and a content type of 255 bytes each, and all other settings. A quota is smaller. */

@@ -9,6 +9,7 @@
  */
 
 import { assert, present } from "../base/assert.ts";
+import { IdRows } from "../base/id-rows.ts";
 import { Semaphore } from "../base/semaphore.ts";
 import type { Clock } from "../host/clock.ts";
 import type { Disk, FolderLock } from "../host/disk.ts";
@@ -41,7 +42,15 @@ import { FlushedPositions } from "./state/flushed-positions.ts";
 import { newGroupState, type SegmentPosition, stateBytes, writeState } from "./state/group-state.ts";
 import { groupStateOf, isFlushed, type LogState, logStateOf } from "./state/log-state.ts";
 import type { LogOptions } from "./state/settings.ts";
-import type { DataFolder, GroupLog, LogMetrics, NewGroup, RecoveryReport, SegmentSize } from "./state/types.ts";
+import type {
+  DataFolder,
+  GroupLog,
+  LogFacts,
+  LogMetrics,
+  NewGroup,
+  RecoveryReport,
+  SegmentSize,
+} from "./state/types.ts";
 import { UnflushedBatches } from "./state/unflushed.ts";
 import type { LogContext, LogCounters } from "./write/context.ts";
 import { addRecords, writeUrgent } from "./write/log-records.ts";
@@ -127,6 +136,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
   readonly #journal: Journal;
   readonly #context: LogContext;
   readonly #logs = new Map<number, JournaledLog>();
+  readonly #ids = new IdRows();
   readonly #commitListeners = new Set<(group: number) => void>();
   readonly #freeSpace: FreeSpaceWatch;
   #neededAtCheck = { bytes: 0, appendedBytes: 0 };
@@ -286,8 +296,16 @@ class OpenFolder implements RepairableFolder, JournalHost {
     return bytes !== undefined && this.#snapshotBytes + bytes > this.#snapshotMaxBytes;
   }
 
-  groups(): Iterable<number> {
-    return this.#logs.keys();
+  *groups(startId = 0): Iterable<number> {
+    for (let id = this.#ids.next(startId); id !== undefined; id = this.#ids.next(id + 1)) yield id;
+  }
+
+  get groupCount(): number {
+    return this.#ids.size;
+  }
+
+  peek(group: number): LogFacts | undefined {
+    return this.#logs.get(group);
   }
 
   log(group: number): GroupLog | undefined {
@@ -490,6 +508,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
     const folder = `${this.#context.groupsFolder}/${state.group}/${state.logNumber}`;
     const log = new JournaledLog(state, new Segments(state.group, folder, segments, this.#context), this.#context);
     this.#logs.set(state.group, log);
+    this.#ids.add(state.group);
     this.#snapshotBytes += recordBytes(stateBytes(state));
     return log;
   }
@@ -497,6 +516,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
   #drop(log: JournaledLog): void {
     if (this.#logs.get(log.group) !== log) return;
     this.#logs.delete(log.group);
+    this.#ids.delete(log.group);
     log.removed();
     // rule forget-lost-position: the group's next log must not inherit this log's flushed position
     this.flushedPositions.forget(log.group);

@@ -16,12 +16,13 @@ import type { Segments } from "./segments/segments.ts";
 import { CommitIndex } from "./state/commit-index.ts";
 import { corruptLog, unreadable } from "./state/corruption-errors.ts";
 import type { SegmentPosition } from "./state/group-state.ts";
-import type { LogState } from "./state/log-state.ts";
+import { type LogState, stateless } from "./state/log-state.ts";
 import type {
   AppendedBatch,
   Floor,
   GroupLog,
   HardState,
+  LogHints,
   LogPosition,
   LogReadRequest,
   Proposal,
@@ -75,6 +76,7 @@ export class JournaledLog implements GroupLog {
   #endRemoval: (() => void) | undefined;
   /** The most recent `save`. The journal writes saves in order. */
   #saving: Promise<void> | undefined;
+  #hints: (Pick<LogState, "durable" | "base"> & { readonly hints: LogHints }) | undefined;
   #durableListeners: Listeners | undefined;
   #rolledBackListeners: Listeners | undefined;
   #commitListeners: Listeners | undefined;
@@ -197,6 +199,21 @@ export class JournaledLog implements GroupLog {
 
   attach(machine: StateMachine): void {
     this.state.machine = machine;
+  }
+
+  detach(): void {
+    this.state.machine = stateless;
+    if (this.#knownRolling) this.#knownRolling.limits = undefined;
+  }
+
+  get hints(): LogHints | undefined {
+    const { durable, base } = this.state;
+    const known = this.#hints;
+    return known?.durable === durable && known.base === base ? known.hints : undefined;
+  }
+
+  setHints(hints: LogHints): void {
+    this.#hints = { hints, durable: this.state.durable, base: this.state.base };
   }
 
   setSegmentLimits(limits: SegmentLimits | undefined): void {

@@ -16,6 +16,7 @@ import type { DataFolder } from "../log/state/types.ts";
 import { readCopyRecord } from "../membership/bootstrap-file.ts";
 import { outdatedError } from "../membership/outdated-folder.ts";
 import { DataFolderError } from "../model/disk-errors.ts";
+import { defaultThresholds } from "../model/thresholds.ts";
 import { NotLeaderError } from "../replica/replica-errors.ts";
 import { StandaloneReplicas } from "../replica/standalone.ts";
 import { Features } from "../routing/first-use.ts";
@@ -50,6 +51,7 @@ export async function openCatalogue(context: NodeContext, ports: Ports, { folder
   const streams: LocalStreams = await openStreams({
     logs: replicating?.logs ?? new StandaloneReplicas(folder, limits),
     limits,
+    thresholds: { ...defaultThresholds, formerStreamsMax: limits.streamsMax, ...options.thresholds },
     defaults,
     clock: host.clock,
     broken: context.fault.raise,

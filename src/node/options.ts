@@ -13,6 +13,7 @@ import type { ClusterOptions } from "../model/cluster-options.ts";
 import type { AcceptedExposure } from "../model/exposure.ts";
 import type { Limits } from "../model/limits.ts";
 import type { StreamSettings } from "../model/stream-settings.ts";
+import type { Thresholds } from "../model/thresholds.ts";
 import type { TracingOptions } from "../model/trace.ts";
 import type { ApiSettings } from "../server/api/settings.ts";
 import type { DebugContext } from "../server/service/debug-context.ts";
@@ -75,6 +76,8 @@ export interface NodeOptions {
   /** Settings of the journal, memory and file handles. */
   readonly log?: Omit<LogOptions, "appendQueueMaxBytes">;
   readonly api?: Partial<Omit<ApiSettings, "drainGraceMs">>;
+  /** @internal */
+  readonly thresholds?: Partial<Thresholds> | undefined;
   /** Time limit for `close`. Open calls get most of this time to finish. Default: 25,000. */
   readonly shutdownGraceMs?: number;
 }

@@ -86,7 +86,7 @@ export class Comparison {
     const replica = driver.group(group);
     const own = replica?.last;
     if (own?.term === theirs.term && own.end === theirs.end && follows(group, node) && replica)
-      replica.driver.dormancy.sameEndOn(replica, disk);
+      driver.dormancy.sameEndOn(group, disk);
     const furthest = this.#targets.get(group) ?? own;
     // rule wake-only-if-behind: otherwise a short outage would wake every group
     if (furthest !== undefined && !endsBefore(furthest, theirs)) return;

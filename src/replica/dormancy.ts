@@ -133,7 +133,9 @@ export class Dormancy {
    * that is so for all voters, the replica has all that was committed before the start, and can be read without an
    * election.
    */
-  sameEndOn(replica: Sleeper, disk: string): void {
+  sameEndOn(group: number, disk: string): void {
+    const replica = this.#driver.group(group);
+    if (replica === undefined) return;
     // An empty log also equals that of a new replica, which says nothing about the voter that it replaces.
     if (replica.wasCurrent || !replica.isDormant || replica.hasUncommitted || replica.last.term === 0) return;
     // An old disk may only seem to be the sole voter.

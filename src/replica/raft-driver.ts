@@ -25,7 +25,7 @@ import { FullDisks } from "./full-disks.ts";
 import { createdGroup, loadGroup, storedVoters } from "./load-group.ts";
 import { receive, runLogEffect } from "./log-effects.ts";
 import type { StoredRange } from "./peer-net.ts";
-import { type GroupDriver, ReplicaGroup } from "./replica-group.ts";
+import { type GroupDriver, type ReplicaFacts, ReplicaGroup } from "./replica-group.ts";
 
 type GroupEffect = Exclude<
   Effect,
@@ -154,7 +154,18 @@ export class RaftDriver implements GroupDriver {
     replica.end(why);
   }
 
+  /** Makes an idle replica resident, so a pass over all streams must use `peek`. */
   group(group: number): ReplicaGroup | undefined {
+    return this.#groups.get(group);
+  }
+
+  /** Undefined for a replica without objects. Such a replica is dormant. */
+  resident(group: number): ReplicaGroup | undefined {
+    return this.#groups.get(group);
+  }
+
+  /** Creates nothing. The result is valid until the next `await`. */
+  peek(group: number): ReplicaFacts | undefined {
     return this.#groups.get(group);
   }
 

@@ -85,6 +85,26 @@ export interface GroupDriver {
   sleep(ms: number): Promise<void>;
 }
 
+/** What is known of a replica without creating its objects. */
+export type ReplicaFacts = Readonly<
+  Pick<
+    ReplicaGroup,
+    | "group"
+    | "self"
+    | "state"
+    | "voters"
+    | "last"
+    | "storedCommit"
+    | "hasUncommitted"
+    | "isOnDemand"
+    | "isDormant"
+    | "isOpening"
+    | "isSoleVoter"
+    | "lastChange"
+    | "wasCurrent"
+  >
+>;
+
 /** Long, because on a full disk the trims of thousands of logs may be waiting. */
 const trimRetryMs = 5_000;
 

@@ -9,9 +9,10 @@ import { draftLifetime } from "../model/fork.ts";
 import { limitName, streamsMaxHint } from "../model/limits.ts";
 import { isSystemName } from "../model/stream-name.ts";
 import { type StreamSettings, settingsInUse } from "../model/stream-settings.ts";
+import type { Thresholds } from "../model/thresholds.ts";
 import type { NewStream } from "../replica/replicas.ts";
 import { emptyState } from "../replica/types.ts";
-import { featuresOf, fewStreamsMax } from "../wire/features.ts";
+import { featuresOf, type GatedFeature } from "../wire/features.ts";
 import { CreationRate } from "./creation-rate.ts";
 import type { LocalStream } from "./local-stream.ts";
 import type { MetaLog } from "./meta-log.ts";
@@ -21,7 +22,6 @@ import type { CreationWishes, NewDraft, Requester } from "./types.ts";
 
 /** The usual size of a compact entry without its name. An estimate for creations that are not in the catalogue yet. */
 const usualEntryBytes = 16;
-const asOneOfMany = `, which would make more than ${fewStreamsMax} streams`;
 
 interface Creation {
   readonly settings: StreamSettings;
@@ -37,6 +37,7 @@ interface Existing {
   /** Without system streams. */
   count(): number;
   named(name: string): LocalStream | undefined;
+  readonly thresholds: Thresholds;
 }
 
 export class Creations {
@@ -111,16 +112,31 @@ export class Creations {
     return new Set(names.filter((name) => name.startsWith(prefix) && name !== own && !this.#streams.named(name))).size;
   }
 
+  /** The features whose first use is the creation of one more stream. */
+  #gatesOf(name: string): { feature: GatedFeature; action: string }[] {
+    const { fewStreamsMax, formerStreamsMax } = this.#streams.thresholds;
+    const count = this.#streams.count() + this.#running.size;
+    const gates = [
+      { feature: "many_streams", streamsMax: Math.min(fewStreamsMax, formerStreamsMax) },
+      { feature: "packed_streams", streamsMax: formerStreamsMax },
+    ] as const;
+    return gates
+      .filter(({ feature, streamsMax }) => count >= streamsMax && !this.#meta.catalogue.uses(feature))
+      .map(({ feature, streamsMax }) => ({
+        feature,
+        action: `${cannotCreate(name)}, which would make more than ${streamsMax} streams`,
+      }));
+  }
+
   async #create(name: string, settings: StreamSettings, origin: Origin): Promise<LocalStream> {
     const { draft, writerAt, startOffset = 0 } = origin;
-    const isOneOfMany = !isSystemName(name) && this.#streams.count() + this.#running.size >= fewStreamsMax;
-    const needsGate = isOneOfMany && !this.#meta.catalogue.uses("many_streams");
+    const gates = isSystemName(name) ? [] : this.#gatesOf(name);
     for (const feature of featuresOf(settingsInUse(settings)))
       await this.#context.useFeature(feature, cannotCreate(name));
     if (draft) await this.#context.useFeature("forks", cannotCreate(name));
     if (startOffset > 0) await this.#context.useFeature("start_offsets", cannotCreate(name));
     // rule many-streams-needs-the-gate: an older node can't follow that many streams
-    if (needsGate) await this.#context.useFeature("many_streams", `${cannotCreate(name)}${asOneOfMany}`);
+    for (const { feature, action } of gates) await this.#context.useFeature(feature, action);
     const logStart = draft?.fork.startOffset ?? startOffset;
     const state = { name, settings: { version: 1, ...settings }, ...emptyState, logStart };
     const placed = this.#context.logs.describeNew(state, logStart, [...this.#placed], writerAt);

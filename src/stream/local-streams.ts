@@ -14,6 +14,7 @@ import type { Clock } from "../host/clock.ts";
 import type { Limits } from "../model/limits.ts";
 import { checkNoSecret, checkStreamName, consumersName, isSystemName } from "../model/stream-name.ts";
 import type { PrefixDefaults, StreamSettings } from "../model/stream-settings.ts";
+import { defaultThresholds, type Thresholds } from "../model/thresholds.ts";
 import { withDefaults } from "../model/with-defaults.ts";
 import { isExpectedError } from "../replica/replica-errors.ts";
 import type { Replicas } from "../replica/replicas.ts";
@@ -56,6 +57,7 @@ import {
 import { type StreamContext, StreamLog } from "./stream-log.ts";
 import type {
   CatalogueListener,
+  CopyFacts,
   CreationWishes,
   NamedStream,
   NewDraft,
@@ -89,6 +91,7 @@ export interface StreamsOptions extends FirstStart {
   /** Time counts toward writer timeouts, idle lifetimes and retention only while this is true. Default: always. */
   readonly acceptsCalls?: (() => boolean) | undefined;
   readonly backlog?: Backlog | undefined;
+  readonly thresholds?: Thresholds | undefined;
   /** Default: no stream is rejected for overload. */
   readonly admission?: Admission;
   /** Default: `clock`, as on a standalone node. */
@@ -159,6 +162,7 @@ export class LocalStreams implements Streams<LocalStream> {
     const { logs, limits, clock, retentionIntervalMs: intervalMs, cluster, archive } = options;
     const time = options.time ?? new AgreedClock({ clock, isStandalone: true, warn: () => {} });
     const failed = (error: unknown) => this.#unexpected(error);
+    const thresholds = options.thresholds ?? { ...defaultThresholds, formerStreamsMax: limits.streamsMax };
     const renewals = new StreamRenewals({ meta, clock, time, failed, renewAtLeader: cluster?.renewAtLeader });
     this.#options = options;
     this.#meta = meta;
@@ -203,7 +207,7 @@ export class LocalStreams implements Streams<LocalStream> {
       isStopped: false,
     };
     const named = (name: string) => this.#byName.get(name);
-    this.#creations = new Creations(meta, this.#context, clock, { count: () => this.count, named });
+    this.#creations = new Creations(meta, this.#context, clock, { count: () => this.count, named, thresholds });
     // rule retention-uses-agreed-time: otherwise a leader whose clock is ahead would delete records early
     const nowMicros = () => time.now()?.earliestMicros;
     this.#retention = new RetentionSchedule({ clock, nowMicros, intervalMs, streams, broken: options.broken });
@@ -285,6 +289,26 @@ export class LocalStreams implements Streams<LocalStream> {
     await this.#meta.append({ kind: "deleted", id, ...(extent && { extent }) });
   }
 
+  /** Undefined for a stream without objects. */
+  resident(id: number): LocalStream | undefined {
+    return this.byId(id);
+  }
+
+  /** Creates nothing. Undefined unless this node has a copy of the stream. */
+  peek(id: number): CopyFacts | undefined {
+    const { replica, isLoaded, closeReason } = this.byId(id)?.log ?? {};
+    if (replica === undefined) return undefined;
+    const { commit, storage, status } = replica;
+    return {
+      commit,
+      storedBytes: storage.storedBytes,
+      appendTimeMicros: storage.durableEnd.appendTimeMicros,
+      leadingTerm: status.leadingTerm,
+      close: isLoaded ? (closeReason ?? "open") : "unknown",
+    };
+  }
+
+  /** Makes the stream resident, so a pass over all streams must use `peek`. */
   byId(group: number): LocalStream | undefined {
     const name = this.#meta.catalogue.stream(group)?.creation.name;
     const stream = name === undefined ? undefined : this.#byName.get(name);
@@ -307,7 +331,7 @@ export class LocalStreams implements Streams<LocalStream> {
     for (const event of events) {
       const wasDraft = this.#byName.get(event.stream.creation.name)?.log.isDraft;
       // For clients, a fork is created when its draft is completed.
-      if (!event.stream.fork?.isDraft) visible.push(wasDraft ? { ...event, kind: "created" } : event);
+      if (!event.stream.fork?.isDraft) visible.push(wasDraft ? { kind: "created", stream: event.stream } : event);
       this.#apply(event);
       this.#expiry.changed(event);
     }

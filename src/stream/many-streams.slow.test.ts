@@ -5,11 +5,13 @@ import { createStreams } from "../../test/support/many-streams.ts";
 import { MemoryFolder } from "../../test/support/memory-folder.ts";
 import { streamsOf } from "../../test/support/streams.ts";
 import { defaultLimits } from "../model/limits.ts";
+import { defaultThresholds } from "../model/thresholds.ts";
 import { ReplicationFactors } from "../placement/replication-factors.ts";
 import type { Replicas } from "../replica/replicas.ts";
 import { StandaloneReplicas } from "../replica/standalone.ts";
-import { fewStreamsMax } from "../wire/features.ts";
 import { logsAtOnceMax } from "./local-logs.ts";
+
+const { fewStreamsMax } = defaultThresholds;
 
 test("stream 10,001 passes the gate many_streams first, which stays set", { timeout: 60_000 }, async () => {
   const folder = new MemoryFolder();

@@ -491,3 +491,15 @@ export type Watcher = (committed?: readonly StoredBatch[]) => void;
 
 /** As `ClusterContact` in access.proto. */
 export type ClusterContact = "good" | "cut_off" | "peer_silent";
+
+/** What this node knows of its copy of a stream without creating objects. */
+export interface CopyFacts {
+  /** The end of the committed batches. It may be too low until the stream has a leader. */
+  readonly commit: { readonly index: number; readonly offset: number };
+  readonly storedBytes: number;
+  /** Of the last durable batch. */
+  readonly appendTimeMicros: number;
+  readonly leadingTerm: number | undefined;
+  /** Known once the stream has been loaded. */
+  readonly close: CloseReason | "open" | "unknown";
+}

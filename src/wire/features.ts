@@ -35,6 +35,7 @@ const catalogueContents = ["policy", "tokens"] as const;
  * - `push_counts`: it would ignore and drop a subscription's `count_unavailable`.
  * - `pull`: it would take a subscription for workers for a webhook without an endpoint, and drop its `pull`.
  * - `many_streams`: it would find no streams in a compact checkpoint, and would keep waking dormant groups.
+ * - `packed_streams`: it would find no streams in a checkpoint whose entries follow in pages, and no packed log.
  * - `quotas`: it would drop the quotas at its next checkpoint, and enforce none.
  * - `stream_quotas`: it would misread a quota that ends with `{name}`, and let streams share its limits.
  * - `close_reasons`: it would report every close as done, and drop the reason at its next checkpoint.
@@ -59,6 +60,7 @@ const namedFeatures = [
   "stream_quotas",
   "pull",
   "start_offsets",
+  "packed_streams",
 ] as const;
 
 /**
@@ -115,7 +117,7 @@ const levels = new Map<Level, readonly string[]>([
     ],
   ],
   [secondLevel, ["branches", "stream_quotas"]],
-  [currentLevel, ["uptime", "pull", "start_offsets"]],
+  [currentLevel, ["uptime", "pull", "start_offsets", "packed_streams"]],
 ]);
 /** Oldest first. A catalogue lists a level only after all earlier ones. */
 export const supportedLevels = [...levels.keys()];
@@ -151,9 +153,6 @@ export const gatedFeatures: readonly GatedFeature[] = [
 export const storedFeatures: readonly StoredFeature[] = [...catalogueContents, ...gatedFeatures];
 /** The features that a node of this version reports in `HealthResponse.reads`. */
 export const supportedFeatures: readonly Feature[] = [...storedFeatures, ...transientFeatures];
-
-/** The creation of one more stream is the first use of `many_streams`. System streams don't count. */
-export const fewStreamsMax = 10_000;
 
 /** Closing, expiry, content types, writer sequences, and defaults for prefixes. */
 export const lifecycle: GatedFeature = present(gatedFeature(controlKinds.final.feature), "a row names it");

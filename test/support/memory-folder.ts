@@ -12,6 +12,7 @@ import type {
   Floor,
   GroupLog,
   HardState,
+  LogHints,
   LogMetrics,
   LogPosition,
   LogReadRequest,
@@ -103,8 +104,16 @@ export class MemoryFolder implements DataFolder {
   readonly isSnapshotFull = false;
   readonly journalCorruption = undefined;
 
-  groups(): Iterable<number> {
-    return this.#logs.keys();
+  groups(startId = 0): Iterable<number> {
+    return [...this.#logs.keys()].filter((id) => id >= startId).sort((a, b) => a - b);
+  }
+
+  get groupCount(): number {
+    return this.#logs.size;
+  }
+
+  peek(group: number): MemoryLog | undefined {
+    return this.#logs.get(group);
   }
 
   log(group: number): MemoryLog | undefined {
@@ -355,6 +364,24 @@ class MemoryLog implements GroupLog {
 
   attach(machine: StateMachine): void {
     this.machine = machine;
+  }
+
+  detach(): void {
+    this.machine = stateless;
+  }
+
+  #hints: { readonly state: string; readonly hints: LogHints } | undefined;
+
+  get #hintedState(): string {
+    return `${this.base.index} ${this.durableEnd.index} ${this.durableEnd.term}`;
+  }
+
+  get hints(): LogHints | undefined {
+    return this.#hints?.state === this.#hintedState ? this.#hints.hints : undefined;
+  }
+
+  setHints(hints: LogHints): void {
+    this.#hints = { state: this.#hintedState, hints };
   }
 
   setSegmentLimits(limits: SegmentLimits | undefined): void {

@@ -160,6 +160,23 @@ export interface SegmentSize {
   readonly sizeBytes: number;
 }
 
+/** What the state machine has concluded from a log, so that nobody has to load it again. Opaque to the log. */
+export interface LogHints {
+  /** An integer from 0 to 2^14 - 1. */
+  readonly flags: number;
+  /** An integer from 0 to 2^53 - 1. */
+  readonly dueS: number;
+}
+
+/** What is known of a log without creating its objects. */
+export interface LogFacts
+  extends Pick<
+    GroupLog,
+    "group" | "base" | "knownCommit" | "generation" | "note" | "storedBytes" | "mayHaveFiles" | "corruption" | "hints"
+  > {
+  readonly durableEnd: Omit<LogPosition, "digest">;
+}
+
 /** The log of one Raft group. */
 export interface GroupLog {
   readonly group: number;
@@ -202,6 +219,11 @@ export interface GroupLog {
   rejectIfIncomplete(action: string): void;
   /** Attaches the state machine. Without one, the log accepts every proposal, and its checkpoints are empty. */
   attach(machine: StateMachine): void;
+  /** Removes the state machine and the segment limits. The caller must have unsubscribed, and no longer uses this object. */
+  detach(): void;
+  /** Undefined until `setHints`, and after each change of the log's base or durable end. A restart may lose them. */
+  readonly hints: LogHints | undefined;
+  setHints(hints: LogHints): void;
   /**
    * Sets the size and age limits for all segments, including the active one. They apply from the next append on.
    * Without limits, only a proposal with `startsSegment` begins a segment.
@@ -464,9 +486,13 @@ export interface DataFolder {
   readonly failed: Promise<Error>;
   /** Whether a group could not be created because the journal's snapshot is full, and still couldn't. */
   readonly isSnapshotFull: boolean;
-  /** Ids of all groups. */
-  groups(): Iterable<number>;
+  /** Ids of all groups from `startId` on, in ascending order. Groups may be created and removed meanwhile. */
+  groups(startId?: number): Iterable<number>;
+  readonly groupCount: number;
+  /** Creates the log's objects if it has none, so a pass over all groups must use `peek`. */
   log(group: number): GroupLog | undefined;
+  /** Creates nothing. The result is valid until the next `await`. */
+  peek(group: number): LogFacts | undefined;
   /** Calls `listener` whenever the `commit` or `base` of any log has advanced, until the returned function is called. */
   onCommit(listener: (group: number) => void): () => void;
   /**

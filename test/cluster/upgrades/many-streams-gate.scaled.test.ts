@@ -6,7 +6,7 @@ import * as path from "node:path";
 import { test } from "node:test";
 import { connectTo } from "../../../src/cli/common/connection.ts";
 import { appendBatch } from "../../../src/client/append/append.ts";
-import { fewStreamsMax } from "../../../src/wire/features.ts";
+import { defaultThresholds } from "../../../src/model/thresholds.ts";
 import { startCluster } from "../../support/cluster.ts";
 import { openFolder, temporaryFolder } from "../../support/data-folder.ts";
 import { longTest } from "../../support/long.ts";
@@ -18,6 +18,8 @@ import { payloadOf, streamsOf } from "../../support/streams.ts";
 import { until } from "../../support/until.ts";
 import { appendValue, callRpc, metricAt, untilMetric, valuesAt, voters } from "../support/dormancy.ts";
 import { SteadyWriter } from "../support/steady-writer.ts";
+
+const { fewStreamsMax } = defaultThresholds;
 
 const folder = temporaryFolder();
 const timeout = 480_000;

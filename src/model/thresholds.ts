@@ -1,0 +1,22 @@
+/**
+ * The sizes at which a node begins to save memory on idle streams. They are no settings: only tests change them.
+ * @module
+ */
+
+export interface Thresholds {
+  /** The creation of one more stream is the first use of `many_streams`. System streams don't count. */
+  readonly fewStreamsMax: number;
+  /** The creation of one more stream is the first use of `packed_streams`: older releases would reject it. */
+  readonly formerStreamsMax: number;
+  /** Above this many streams with objects, a node drops the objects of the idle ones. */
+  readonly residentMax: number;
+  /** The size of a page of the catalogue. A page has at least one entry. */
+  readonly pageMaxBytes: number;
+}
+
+export const defaultThresholds: Thresholds = {
+  fewStreamsMax: 10_000,
+  formerStreamsMax: 10_000,
+  residentMax: 10_000,
+  pageMaxBytes: 1 << 20,
+};

@@ -59,7 +59,7 @@ export function writeVarint(value: number, into: Uint8Array, at: number): number
   let rest = value;
   let position = at;
   while (rest >= 128) {
-    into[position++] = (rest % 128) | 0x80;
+    into[position++] = (rest & 0x7f) | 0x80;
     rest = Math.floor(rest / 128);
   }
   into[position++] = rest;

@@ -6,6 +6,7 @@
  * @module
  */
 
+import { IdRows } from "../base/id-rows.ts";
 import { DataFolderError } from "../model/disk-errors.ts";
 import { reservedNames } from "../model/fork.ts";
 import { type CatalogueFacts, catalogueFacts, type StoredCatalogue, type StoredStream } from "../wire/catalogue.ts";
@@ -13,7 +14,8 @@ import type { GatedFeature } from "../wire/features.ts";
 import { splitCreation } from "../wire/split-creation.ts";
 import { applyChange, type MetaChange } from "./change.ts";
 import type { Entries } from "./change-kind.ts";
-import { CatalogueEntries } from "./entries.ts";
+import { CatalogueEntries, type EntryFacts } from "./entries.ts";
+import { IdMap, Reservations } from "./id-collections.ts";
 import { PlacementIndex, type PlacementView } from "./placement.ts";
 
 /** A change with its position in `_meta`. */
@@ -33,10 +35,19 @@ export type CatalogueEvent =
   | { readonly kind: "changed"; readonly stream: StoredStream; readonly before: StoredStream }
   | { readonly kind: "deleted"; readonly stream: StoredStream };
 
-/** An entry as a pass sees it. The object may be reused for the next entry, so a caller must not keep it. */
-export interface EntryFacts extends Omit<StoredStream, "creation"> {
-  /** Costs more than the other fields. */
-  readonly name: string;
+export type { EntryFacts };
+
+/** Receives a slice of events. The catalogue has their effects, and no later ones. */
+export type Publish = (events: readonly CatalogueEvent[]) => void;
+
+/** A slice ends with the change that brings it to this many events. */
+const sliceEvents = 1024;
+
+/** All entries that a checkpoint has between two ids, in the order of their ids. */
+interface EntryRange {
+  readonly startId: number;
+  readonly endId: number;
+  readonly streams: readonly StoredStream[];
 }
 
 /** The view for other layers: the facts (policy, tokens, voters, features), the placement, and the streams. */
@@ -49,6 +60,7 @@ export interface CatalogueView
       | "latestFacts"
       | "uses"
       | "size"
+      | "memoryBytes"
       | "stream"
       | "streams"
       | "nodesOf"
@@ -63,24 +75,28 @@ export interface CatalogueView
 }
 
 export class Catalogue {
-  /** All changes below this index are included. */
-  end: number;
+  /**
+   * All changes below this index are included, so a lower id without an entry was deleted. While a checkpoint is being
+   * restored, the facts and some entries are newer.
+   */
+  end = 0;
   facts: CatalogueFacts;
   readonly placement = new PlacementIndex();
-  /** The names of the streams whose retention is paused, by id. */
-  readonly paused = new Map<number, string>();
   readonly #entries = new CatalogueEntries();
-  readonly #byId = new Map<number, StoredStream>();
-  readonly #idsByName = new Map<string, number>();
-  /** The ids of the forks that reserve a name. */
-  readonly #descendants = new Map<string, Set<number>>();
+  readonly #paused = new IdRows();
+  /** The names of the streams whose retention is paused, by id. */
+  readonly paused: ReadonlyMap<number, string> = new IdMap(this.#paused, (id) => this.#entries.nameOf(id) ?? "");
+  readonly #reservations = new Reservations();
   /** In log order. */
-  readonly #uncommitted: ReadChange[] = [];
+  #uncommitted: ReadChange[] = [];
+  /** The checkpoint that the next `commit` merges into the entries. */
+  #restored: { readonly end: number; readonly range: EntryRange } | undefined;
 
+  /** @param end The index after the checkpoint. */
   constructor(stored: StoredCatalogue, end: number) {
-    this.end = end;
     this.facts = catalogueFacts(stored);
-    for (const stream of stored.streams.toSorted((a, b) => a.id - b.id)) this.#put(stream);
+    this.restore(stored, end);
+    this.commit(end, () => {});
   }
 
   /** Whether the cluster has used a feature. */
@@ -90,7 +106,12 @@ export class Catalogue {
 
   /** The number of entries. */
   get size(): number {
-    return this.#byId.size;
+    return this.#entries.size;
+  }
+
+  /** An estimate for the entries and the index of their names. */
+  get memoryBytes(): number {
+    return this.#entries.memoryBytes;
   }
 
   /** An upper bound for the size of all stream entries, defaults and quotas in a checkpoint. */
@@ -99,43 +120,49 @@ export class Catalogue {
     return entryBytes + (this.facts.defaults.size + this.facts.quotas.length) * defaultsMaxBytes;
   }
 
-  /** In the order of their ids. */
+  /** In the order of their ids. Each call of this method or of `stream` decodes new objects. */
   streams(): Iterable<StoredStream> {
-    return this.#byId.values();
+    return this.#entries.values();
   }
 
   stream(id: number): StoredStream | undefined {
-    return this.#byId.get(id);
+    return this.#entries.get(id);
   }
 
   idOf(name: string): number | undefined {
-    return this.#idsByName.get(name);
+    return this.#entries.names.idOf(name);
   }
 
-  /** Cheaper than `stream`. The result is valid until the next call or `await`. */
+  /** Cheaper than `stream`. */
   peek(id: number): EntryFacts | undefined {
-    const stream = this.#byId.get(id);
-    return stream && { ...stream, name: stream.creation.name };
+    return this.#entries.peek(id);
   }
 
   /** The entries from `startId` on, in the order of their ids. The catalogue may change between two of them. */
-  *scan(startId = 0): Iterable<EntryFacts> {
-    for (const stream of this.#byId.values()) if (stream.id >= startId) yield { ...stream, name: stream.creation.name };
+  scan(startId = 0): Iterable<EntryFacts> {
+    return this.#entries.scan(startId);
   }
 
-  /** The entries from the name `start` on, in the order of their names, drafts included. The catalogue must not change meanwhile. */
-  byName(start: string): Iterable<EntryFacts> {
-    return [...this.scan()].filter(({ name }) => name >= start).sort((a, b) => (a.name < b.name ? -1 : 1));
+  /** Like `scan`, but from the name `start` on, in the order of the names. It may miss entries that are added meanwhile. */
+  *byName(start: string): Iterable<EntryFacts> {
+    for (const id of this.#entries.names.idsFrom(start)) {
+      const entry = this.peek(id);
+      if (entry) yield entry;
+    }
   }
 
-  /** The nodes that hold a stream, the preferred leader first. Empty if it is unknown, or has no placement. */
+  /**
+   * The nodes that hold a stream, the preferred leader first. Empty if it is unknown, or has no placement. Equal
+   * placements of existing streams are the same array.
+   */
   nodesOf(id: number): readonly string[] {
-    return this.#byId.get(id)?.nodes ?? [];
+    return this.peek(id)?.nodes ?? [];
   }
 
   /** The ids of the forks that descend from a stream of this name and reserve it, drafts included. */
-  descendantsOf(name: string): Iterable<number> {
-    return this.#descendants.get(name) ?? [];
+  *descendantsOf(name: string): Iterable<number> {
+    for (const id of this.#reservations.candidates(name))
+      if (reservedNames(this.peek(id)?.fork).includes(name)) yield id;
   }
 
   /** Like `facts`, but with the uncommitted changes of one kind. This node may not know yet that they are committed. */
@@ -152,7 +179,7 @@ export class Catalogue {
   mayBeRecovered(id: number): boolean {
     const recovers = ({ change }: ReadChange) =>
       change?.kind === "placed" && change.placements.some((placed) => placed.id === id && placed.soleVoter);
-    return this.#byId.get(id)?.soleVoter !== undefined || this.#uncommitted.some(recovers);
+    return this.peek(id)?.soleVoter !== undefined || this.#uncommitted.some(recovers);
   }
 
   /** The names that uncommitted changes create. */
@@ -169,28 +196,56 @@ export class Catalogue {
   }
 
   /**
-   * Applies the changes below `end`, which are committed.
+   * Continues from a committed checkpoint that has replaced the log. The changes in between are unknown, so the next
+   * `commit` reports the entries that differ.
+   */
+  restore(stored: StoredCatalogue, end: number): void {
+    this.facts = catalogueFacts(stored);
+    this.#uncommitted = [];
+    const streams = stored.streams.toSorted((a, b) => a.id - b.id);
+    this.#restored = { end, range: { startId: 0, endId: Number.POSITIVE_INFINITY, streams } };
+  }
+
+  /**
+   * Applies the changes below `end`, which are committed, and returns their events.
+   * @param publish If given, it gets the events in slices, and only the last slice is returned.
    * @throws {DataFolderError} A newer version wrote one of them.
    */
-  commit(end: number): CatalogueEvent[] {
+  commit(end: number, publish?: Publish): CatalogueEvent[] {
     const events: CatalogueEvent[] = [];
+    const mayEndSlice = () => {
+      if (publish && events.length >= sliceEvents) publish(events.splice(0));
+    };
+    if (this.#restored) {
+      const restored = this.#restored;
+      this.#restored = undefined;
+      for (const event of this.#merge(restored.range)) {
+        events.push(event);
+        mayEndSlice();
+      }
+      this.end = restored.end;
+    }
     const entries: Entries = {
-      get: (id) => this.#byId.get(id),
-      hasName: (name) => this.#idsByName.has(name),
-      put: (stream) => events.push(this.#put(stream)),
+      get: (id) => this.stream(id),
+      hasName: (name) => this.idOf(name) !== undefined,
+      put: (stream) => events.push(this.#put(stream).event),
       remove: (id) => events.push(...this.#remove(id)),
       pollFactor: (id) => this.placement.mark(id),
     };
-    let applied = 0;
-    try {
-      for (const next of this.#uncommitted) {
-        if (next.index >= end) break;
-        const { change, index, micros } = requireKnown(next);
-        this.facts = applyChange(change, { facts: this.facts, entries, index, micros });
-        applied += 1;
+    while ((this.#uncommitted[0]?.index ?? end) < end) {
+      let applied = 0;
+      try {
+        for (const next of this.#uncommitted) {
+          if (next.index >= end || (publish && events.length >= sliceEvents)) break;
+          const { change, index, micros } = requireKnown(next);
+          this.facts = applyChange(change, { facts: this.facts, entries, index, micros });
+          this.end = Math.max(this.end, index + 1);
+          applied += 1;
+        }
+      } finally {
+        this.#uncommitted.splice(0, applied);
       }
-    } finally {
-      this.#uncommitted.splice(0, applied);
+      mayEndSlice();
     }
     this.end = Math.max(this.end, end);
     return events;
@@ -217,8 +272,8 @@ export class Catalogue {
     const changed = new Map<number, StoredStream | undefined>();
     const idsByName = new Map<string, number>();
     const entries: Entries = {
-      get: (id) => (changed.has(id) ? changed : this.#byId).get(id),
-      hasName: (name) => entries.get(idsByName.get(name) ?? this.#idsByName.get(name) ?? -1) !== undefined,
+      get: (id) => (changed.has(id) ? changed.get(id) : this.stream(id)),
+      hasName: (name) => entries.get(idsByName.get(name) ?? this.idOf(name) ?? -1) !== undefined,
       put(stream) {
         changed.set(stream.id, { ...stream, creation: splitCreation(stream.creation) });
         idsByName.set(stream.creation.name, stream.id);
@@ -231,30 +286,40 @@ export class Catalogue {
     return { facts, changed };
   }
 
-  #put(entry: StoredStream): CatalogueEvent {
-    const before = this.#byId.get(entry.id);
-    const stream = this.#entries.add(entry);
-    if (before) {
-      this.#entries.remove(before);
-      this.#count(before, -1);
-      if (entry.nodes !== before.nodes || entry.soleVoter !== before.soleVoter) this.placement.movesVersion += 1;
-    } else {
-      this.#idsByName.set(stream.creation.name, stream.id);
-      if (!stream.hasInitialFactor) this.placement.mark(stream.id);
+  /** Makes the entries of a range equal to a checkpoint's. Yields each event right after its effect. */
+  *#merge({ startId, endId, streams }: EntryRange): Iterable<CatalogueEvent> {
+    const entries = this.#entries;
+    let at = 0;
+    for (const id of entries.keys(startId)) {
+      if (id >= endId) break;
+      while ((streams[at]?.id ?? id) < id) at++;
+      const kept = streams[at];
+      if (kept?.id !== id || kept.creation.name !== entries.nameOf(id)) yield* this.#remove(id);
     }
-    this.#byId.set(stream.id, stream);
+    for (const stream of streams) {
+      const { event, isSame } = this.#put(stream);
+      if (!isSame) yield event;
+    }
+  }
+
+  #put(entry: StoredStream): { event: CatalogueEvent; isSame: boolean } {
+    const { placement } = this;
+    const { stream, before, isSame } = this.#entries.put(entry);
+    if (before) this.#count(before, -1);
     this.#count(stream, 1);
-    if (entry.nodes !== before?.nodes) this.placement.version += 1;
-    return eventOf(stream, before);
+    const wasMarked = before !== undefined && !before.hasInitialFactor;
+    if (!stream.hasInitialFactor && !wasMarked) placement.mark(stream.id);
+    if (stream.hasInitialFactor && wasMarked) placement.unmark(stream.id);
+    const isPlaced = entry.nodes !== before?.nodes;
+    if (isPlaced) placement.version += 1;
+    if (before && (isPlaced || entry.soleVoter?.number !== before.soleVoter?.number)) placement.movesVersion += 1;
+    return { event: before ? { kind: "changed", stream, before } : { kind: "created", stream }, isSame };
   }
 
   #remove(id: number): CatalogueEvent[] {
-    const stream = this.#byId.get(id);
+    const stream = this.#entries.remove(id);
     if (!stream) return [];
-    this.#byId.delete(id);
     this.#count(stream, -1);
-    this.#entries.remove(stream);
-    this.#idsByName.delete(stream.creation.name);
     this.placement.version += 1;
     this.placement.unmark(id);
     return [{ kind: "deleted", stream }];
@@ -262,16 +327,11 @@ export class Catalogue {
 
   /** Adds a stream to the totals, or takes it out. */
   #count(stream: StoredStream, sign: 1 | -1): void {
+    const { id, fork, isRetentionPaused } = stream;
     this.placement.count(stream, sign);
-    if (stream.isRetentionPaused && sign === 1) this.paused.set(stream.id, stream.creation.name);
-    else if (stream.isRetentionPaused) this.paused.delete(stream.id);
-    for (const name of reservedNames(stream.fork)) {
-      const ids = this.#descendants.get(name) ?? new Set();
-      if (sign === 1) ids.add(stream.id);
-      else ids.delete(stream.id);
-      if (ids.size === 0) this.#descendants.delete(name);
-      else this.#descendants.set(name, ids);
-    }
+    if (isRetentionPaused && sign === 1) this.#paused.add(id);
+    else if (isRetentionPaused) this.#paused.delete(id);
+    if (fork) this.#reservations.count(id, reservedNames(fork), sign);
   }
 }
 
@@ -284,20 +344,6 @@ function requireKnown({ change, ...position }: ReadChange): PositionedChange {
 export function unreadable(why: string): DataFolderError {
   const hint = "Start the node with the version of tailrace that wrote the folder, or restore the folder from a backup";
   return new DataFolderError(`Cannot read the catalogue of streams in _meta: ${why}`, hint);
-}
-
-/** Returns the events that lead from one state of the catalogue to another. */
-export function differences(before: Catalogue, after: Catalogue): CatalogueEvent[] {
-  const events: CatalogueEvent[] = [];
-  for (const stream of before.streams()) {
-    if (!after.stream(stream.id)) events.push({ kind: "deleted", stream });
-  }
-  for (const stream of after.streams()) events.push(eventOf(stream, before.stream(stream.id)));
-  return events;
-}
-
-function eventOf(stream: StoredStream, before: StoredStream | undefined): CatalogueEvent {
-  return before ? { kind: "changed", stream, before } : { kind: "created", stream };
 }
 
 /** A prefix and a content type of 255 bytes each, and all other settings. A quota is smaller. */

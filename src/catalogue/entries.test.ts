@@ -17,10 +17,12 @@ import { SplitCreation, splitCreation } from "../wire/split-creation.ts";
 import type { Catalogue } from "./catalogue.ts";
 import type { MetaChange } from "./change.ts";
 import { catalogueMaxBytes } from "./entries.ts";
-import { change, creation, time } from "./testdata/random-changes.ts";
+import { change, creation, summaryOf, time } from "./testdata/random-changes.ts";
 
+/** Without branches, which take the room that the entries leave. */
 function bytesOf(catalogue: StoredCatalogue): number {
-  const size = (of: StoredCatalogue) => toBinary(CatalogueSchema, encodeCatalogue(of)).length;
+  const size = (of: StoredCatalogue) =>
+    toBinary(CatalogueSchema, { ...encodeCatalogue(of), branches: undefined }).length;
   return size(catalogue) - size({ ...catalogue, streams: [] });
 }
 
@@ -123,6 +125,63 @@ describe("the entries in memory", () => {
     assert.equal(distinct(), 1);
     for (const id of ids) apply(catalogue, { kind: "deleted", id });
     assert.equal(catalogue.streamBytes, streamBytes);
+  });
+
+  test("are found by name and in the order of their names, whatever was created and deleted", () => {
+    const steps = fc.array(fc.tuple(fc.stringMatching(/^[a-h]{1,4}$/), fc.nat(3)), { minLength: 600, maxLength: 900 });
+    fc.assert(
+      fc.property(steps, fc.stringMatching(/^[a-h]{0,3}$/), (steps, start) => {
+        const [catalogue, ids] = [catalogueOf([]), new Map<string, number>()];
+        for (const [name, kind] of steps) {
+          if (kind > 0 && !ids.has(name)) ids.set(name, create(catalogue, name));
+          const doomed = kind > 0 ? [] : [...ids].filter(([other]) => other.startsWith(name.padEnd(2, "a")));
+          for (const [other, id] of doomed) if (ids.delete(other)) apply(catalogue, { kind: "deleted", id });
+        }
+        for (const [name] of steps) assert.equal(catalogue.idOf(name), ids.get(name));
+        const names = [...ids.keys()].filter((name) => name >= start).sort();
+        assert.deepEqual(
+          [...catalogue.byName(start)].map(({ name }) => name),
+          names,
+        );
+      }),
+      { numRuns: 10 },
+    );
+  });
+
+  test("keep their batch 0 if too many differ to be shared", () => {
+    const parts = splitCreation(creation("s", ["a"]));
+    const streams = Array.from({ length: 16_400 }, (_, id): StoredStream => {
+      const creation = new SplitCreation(`s${id}`, 0, { ...parts, state: `${parts.state}${id}` });
+      return { id, createdMicros: 1, creation, nodes: ["a"], isDeleting: false };
+    });
+    const catalogue = catalogueOf(streams, ["many_streams"]);
+    assert.deepEqual([catalogue.stream(16_399), catalogue.peek(16_399)?.nodes], [streams.at(-1), ["a"]]);
+    assert.ok(bytesOf(catalogue.snapshot()) <= catalogue.streamBytes);
+    catalogue.restore({ ...catalogue.facts, streams: [] }, 20_000);
+    catalogue.commit(20_000);
+    assert.equal(catalogue.streamBytes, catalogueOf([], ["many_streams"]).streamBytes);
+  });
+
+  test("become those of a later checkpoint, with events only for those that differ", () => {
+    fc.assert(
+      fc.property(history, fc.nat(40), (changes, known) => {
+        const [ahead, behind] = [catalogueOf([]), catalogueOf([])];
+        for (const catalogue of [ahead, behind])
+          for (const [at, { change, micros }] of changes.entries()) catalogue.add({ index: at + 1, micros, change });
+        ahead.commit(41);
+        behind.commit(known);
+        const followed = new Map([...behind.streams()].map((stream) => [stream.id, stream]));
+        behind.restore(ahead.snapshot(), 42);
+        for (const { kind, stream } of behind.commit(42)) {
+          assert.equal(followed.has(stream.id), kind !== "created");
+          if (kind === "changed") assert.notDeepEqual(stream, followed.get(stream.id));
+          if (kind === "deleted") followed.delete(stream.id);
+          else followed.set(stream.id, stream);
+        }
+        assert.deepEqual([...followed.values()], [...ahead.streams()]);
+        assert.deepEqual(summaryOf(behind), summaryOf(ahead));
+      }),
+    );
   });
 
   test("tell the replication factor, unless they are marked or older than many_streams", () => {

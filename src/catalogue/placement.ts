@@ -2,23 +2,26 @@
  * Totals over all entries, kept up to date so that the reconciler never has to scan them.
  * @module
  */
+import { IdRows } from "../base/id-rows.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import { placementText } from "../wire/compact-streams.ts";
+import { IdMap, IdSet } from "./id-collections.ts";
 
 export type PlacementView = Readonly<Omit<PlacementIndex, "count" | "mark" | "unmark">>;
 
 export class PlacementIndex {
   /** The replicas and preferred leaders of each node. A node without replicas has no entry. */
-  readonly loads = new Map<string, { readonly replicas: number; readonly leaders: number }>();
+  readonly loads = new Map<string, { replicas: number; leaders: number }>();
   /** The placements that are in use, and how many streams have each. */
   readonly sets = new Map<string, { readonly nodes: readonly string[]; streams: number }>();
   /** The ids of the streams whose deletion has started. */
-  readonly deleting = new Set<number>();
+  readonly deleting = new IdSet();
+  readonly #marks = new IdRows("version");
   /**
    * The streams whose replication factor must be polled, by id. The value changes whenever a change of the factor is
    * announced.
    */
-  readonly marks = new Map<number, number>();
+  readonly marks: ReadonlyMap<number, number> = new IdMap(this.#marks, (id) => this.#marks.get(id, "version"));
   /** Increases whenever `marks` changes. */
   marksVersion = 0;
   /** Increases whenever a stream is created, placed or deleted. */
@@ -34,19 +37,21 @@ export class PlacementIndex {
     const set = this.sets.get(text) ?? { nodes: stream.nodes, streams: 0 };
     set.streams += sign;
     if (set.streams === 0) this.sets.delete(text);
-    else this.sets.set(text, set);
-    for (const [at, node] of stream.nodes.entries()) {
-      const { replicas = 0, leaders = 0 } = this.loads.get(node) ?? {};
-      if (replicas + sign === 0) this.loads.delete(node);
-      else this.loads.set(node, { replicas: replicas + sign, leaders: leaders + (at === 0 ? sign : 0) });
+    else if (set.streams === 1) this.sets.set(text, set);
+    for (const node of stream.nodes) {
+      const load = this.loads.get(node) ?? { replicas: 0, leaders: 0 };
+      load.replicas += sign;
+      if (node === stream.nodes[0]) load.leaders += sign;
+      if (load.replicas === 0) this.loads.delete(node);
+      else if (load.replicas === 1) this.loads.set(node, load);
     }
   }
 
   mark(id: number): void {
-    this.marks.set(id, ++this.marksVersion);
+    this.#marks.set(id, "version", ++this.marksVersion);
   }
 
   unmark(id: number): void {
-    if (this.marks.delete(id)) this.marksVersion += 1;
+    if (this.#marks.delete(id)) this.marksVersion += 1;
   }
 }

@@ -5,7 +5,7 @@
  */
 
 import { present } from "../base/assert.ts";
-import { Catalogue, type CatalogueEvent, differences, unreadable } from "../catalogue/catalogue.ts";
+import { Catalogue, type CatalogueEvent, unreadable } from "../catalogue/catalogue.ts";
 import { decodeMetaChange, encodeMetaChange, kindOf, type MetaChange } from "../catalogue/change.ts";
 import type { DeletedExtent } from "../catalogue/change-kinds.ts";
 import { type BatchHeader, BatchKind, type StoredBatch } from "../model/batch.ts";
@@ -258,10 +258,9 @@ class MetaMachine implements GroupMachine {
     const { name, catalogue } = checkpoint;
     if (catalogue === undefined)
       throw unreadable(`its checkpoint at index ${index} has no catalogue that this version can read`);
-    const before = this.#catalogue;
     this.#state = { name, ...factsIn(checkpoint), producers: [] };
-    this.#catalogue = new Catalogue(catalogue, index + 1);
-    if (before) this.listener?.changed(differences(before, this.#catalogue));
+    if (this.#catalogue) this.#catalogue.restore(catalogue, index + 1);
+    else this.#catalogue = new Catalogue(catalogue, index + 1);
   }
 
   admit(): undefined {}
@@ -280,8 +279,8 @@ class MetaMachine implements GroupMachine {
 
   committed(index: number): void {
     try {
-      const events = this.#catalogue?.commit(index) ?? [];
-      this.listener?.changed(events);
+      const publish = (events: readonly CatalogueEvent[]) => this.listener?.changed(events);
+      publish(this.#catalogue?.commit(index, publish) ?? []);
     } catch (error) {
       if (!this.listener) throw error;
       this.listener.broken(error);

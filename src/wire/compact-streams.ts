@@ -84,7 +84,7 @@ export function encodeCompactStreams(streams: readonly StoredStream[]): CompactS
 export function decodeCompactStreams(message: CompactStreams): StoredStream[] {
   const allVoters = message.voters.map(byteString);
   const states = message.states.map((bytes) => ({ bytes, text: byteString(bytes), factor: -1 }));
-  const placements = message.nodes.map((text) => (text === "" ? [] : text.split(",")));
+  const placements = message.nodes.map(placementIn);
   const reader = new FieldReader(message.entries);
   const streams: StoredStream[] = [];
   let id = 0;
@@ -157,6 +157,10 @@ export function placementText(nodes: readonly string[]): string {
     placementTexts.set(nodes, text);
   }
   return text;
+}
+
+export function placementIn(text: string): readonly string[] {
+  return text === "" ? [] : text.split(",");
 }
 
 function flagsOf(stream: StoredStream, { startOffset, isVerbatim }: SplitCreation): number {

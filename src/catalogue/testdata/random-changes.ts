@@ -3,6 +3,7 @@ import fc from "../../../test/support/properties.ts";
 import { creationOf } from "../../replica/checkpoints.ts";
 import { emptyState } from "../../replica/types.ts";
 import { builtInSettings } from "../../stream/settings.ts";
+import type { Catalogue } from "../catalogue.ts";
 import type { MetaChange } from "../change.ts";
 
 export function creation(
@@ -13,6 +14,19 @@ export function creation(
   const voters = nodes.map((nodeId) => ({ nodeId, diskId: new Uint8Array(16).fill(given.disk), generation: 0 }));
   const settings = { ...builtInSettings, version: 1, replicationFactor: given.factor, expiresAt: given.expiresAt };
   return creationOf({ name, settings, ...emptyState, logStart: given.start }, given.start, voters);
+}
+
+/** All that a catalogue shows. */
+export function summaryOf(catalogue: Catalogue) {
+  const { loads, sets, deleting, marks } = catalogue.placement;
+  const streams = [...catalogue.streams()];
+  const ancestors = streams.flatMap(({ fork }) => fork?.ancestors ?? []);
+  return {
+    streams,
+    names: [...catalogue.byName("")].map(({ name }) => [name, catalogue.idOf(name)]),
+    descendants: ancestors.map((name) => [...catalogue.descendantsOf(name)]),
+    totals: { loads, sets, deleting: [...deleting], marks: [...marks.keys()], paused: [...catalogue.paused] },
+  };
 }
 
 const large = fc.oneof(fc.nat(200), fc.maxSafeNat());
@@ -86,6 +100,8 @@ export const change = fc.oneof(
     placements: fc.array(fc.record({ id, nodes, soleVoter: soleVoter.map((drawn) => ({ ...drawn })) })),
   }),
   fc.record({ kind: kind("featureUsed"), feature: fc.constantFrom("many_streams", "archive"), archiveClaimId: name }),
+  fc.record({ kind: kind("branched"), ends: fc.array(fc.tuple(id, large)).map((ends) => new Map(ends)) }),
+  fc.record({ kind: kind("retentionResumed"), ids: fc.array(id, { maxLength: 2 }) }),
   fc.record({ kind: kind("served"), spans: fc.array(span), nowMicros: time }),
   fc.record({ kind: kind("chosen"), added: nodes, removed: nodes, lostDisks: nodes }),
   fc.record({ kind: kind("defaultsSet"), prefix: name, settings: fc.constantFrom({}, { idleTtlS: 60 }) }),

@@ -2,7 +2,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { systemClock } from "../host/clock.ts";
 import { type Group, openGroup } from "../raft/group.ts";
-import type { StoredStream } from "../wire/catalogue.ts";
 import { Tally } from "./local-view.ts";
 import { type HeldStream, underReplicated } from "./status/under-replicated.ts";
 
@@ -21,15 +20,9 @@ function groupOn(nodes: readonly string[]): Group {
 }
 
 test("a node holds a stream that is moving away for as long as the node is one of its voters", () => {
-  const stream: StoredStream = {
-    id: 7,
-    createdMicros: 0,
-    creation: { name: "orders", startOffset: 0, checkpoint: new Uint8Array(0) },
-    nodes: ["a", "b", "c"],
-    isDeleting: false,
-  };
+  const stream = { count: 1, ids: [7], nodes: ["a", "b", "c"] };
   const holdersWith = (nodes: readonly string[]) => {
-    const tally = new Tally(1, () => true, { monotonicMs: () => 0 });
+    const tally = new Tally(() => true, { monotonicMs: () => 0 });
     tally.add(stream, groupOn(nodes));
     return Object.fromEntries(tally.holds);
   };

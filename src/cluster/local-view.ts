@@ -4,7 +4,9 @@
  * @module
  */
 
-import { sleep } from "../base/sleep.ts";
+import { firstOf } from "../base/id-classes.ts";
+import { inSlices } from "../base/slices.ts";
+import type { EntryFacts } from "../catalogue/catalogue.ts";
 import type { Clock } from "../host/clock.ts";
 import { type Member, type MemberList, mayBeUp } from "../model/member.ts";
 import { isSystemName } from "../model/stream-name.ts";
@@ -26,20 +28,22 @@ import { discoveryNamesMax } from "../routing/cluster-view.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup, metaName } from "../stream/meta-log.ts";
 import type { Requester, Stream } from "../stream/types.ts";
-import { barredNodes, type StoredPolicy, type StoredStream } from "../wire/catalogue.ts";
+import { barredNodes, type StoredPolicy } from "../wire/catalogue.ts";
 import { downgradeOf } from "../wire/downgrade.ts";
 import { archiveFeature } from "../wire/features.ts";
 import { ClusterAdmin, type ClusterAdminOptions } from "./cluster-admin.ts";
 import {
+  hasJustWoken,
   isBetweenLeaders,
   isLed,
-  isResting,
   lacksLeader,
   leaderOf,
   likelyLeaderOf,
   nodesOf,
+  restingReplica,
 } from "./common/group-status.ts";
 import type { ReplicationWatch } from "./monitoring/replication-watch.ts";
+import type { Census, Counted } from "./status/census.ts";
 import { type LedGroup, lagsOf, unstartedLag } from "./status/lag.ts";
 import { mismatchNotices } from "./status/mismatches.ts";
 import type { PeerHealthCache } from "./status/peer-health.ts";
@@ -47,11 +51,12 @@ import { type HeldStream, underReplicated } from "./status/under-replicated.ts";
 
 export interface LocalViewOptions extends ClusterAdminOptions {
   readonly streams: ClusterAdminOptions["streams"] & Pick<LocalStreams, "onChange">;
-  /** The stream with this id. Undefined if it is deleted. */
+  /** The stream with this id, if it has objects. */
   readonly streamOf: (id: number) => Pick<Stream, "settings" | "ready"> | undefined;
   readonly watch: ReplicationWatch;
   /** Used only for groups that may be dormant. */
-  readonly sweep: Pick<DormantSweep, "nextLeader" | "lacks">;
+  readonly sweep: Pick<DormantSweep, "nextLeader" | "lacking">;
+  readonly census: Pick<Census, "ready" | "take">;
   readonly votersWanted: number;
   readonly newerClusterNodeIds: () => readonly NodeId[];
   /** The health of other nodes. */
@@ -70,8 +75,8 @@ export interface LocalViewOptions extends ClusterAdminOptions {
 /** The client identity for requests that the node makes on its own behalf. */
 const internalClient: Requester = { address: "" };
 
-/** The part of the status that needs a walk over all streams. */
-interface Census
+/** The part of the status that needs a census. */
+interface Totals
   extends Required<
     Pick<ClusterStatus, "streams" | "systemStreams" | "streamsUnknown" | "leaderless" | "underReplicated">
   > {
@@ -80,12 +85,10 @@ interface Census
   readonly ownLag: ServerLag | undefined;
 }
 
-/** A census takes a few microseconds for each stream, so discovery takes less than a hundredth of the time. */
+/** A census takes a few microseconds for each stream that is awake, so discovery takes less than a hundredth of the time. */
 const reuseMsPerStream = 1;
 const reuseMaxMs = 60_000;
 const reusedMinStreams = 500;
-/** Streams that are visited without a pause. */
-const sliceStreams = 1_000;
 /** The nodes of a younger stream may still be creating its logs. */
 const newStreamMicros = 5e6;
 
@@ -96,7 +99,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
   /** The last known state of each node, and the time at which this node saw it change to that state. */
   readonly #states = new Map<NodeId, { state: Member["state"]; sinceMicros: number | undefined }>();
   readonly #stop: () => void;
-  #recent: { readonly census: Promise<Census>; untilMs: number } | undefined;
+  #recent: { readonly census: Promise<Totals>; untilMs: number } | undefined;
 
   constructor(options: LocalViewOptions) {
     super(options);
@@ -121,8 +124,8 @@ export class LocalView extends ClusterAdmin implements ClusterView {
 
   replicasOf(streamId: number): StreamNodes {
     const { driver, streams } = this.#options;
-    const replica = driver.group(streamId);
-    if (isResting(replica)) {
+    const replica = restingReplica(driver, streamId);
+    if (replica) {
       return {
         voters: nodesOf(replica.voters),
         leader: this.#options.sweep.nextLeader(replica.voters, streams.catalogue.nodesOf(streamId)),
@@ -160,7 +163,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
     const server = (member: Member): ServerStatus => ({
       ...member,
       stateSinceMicros: this.#sinceMicros(member.id, member.state),
-      leads: shortened(tally.leads.get(member.id) ?? { count: 0, first: [] }),
+      leads: this.#named(tally.leads.get(member.id), namesMax),
       holds: member.role === "observer" ? counts.streams + counts.systemStreams : (tally.holds.get(member.id) ?? 0),
       health: member.isSelf ? this.#ownHealth(peerHealths) : peerHealths.get(member.id),
       lag: member.isSelf ? ownLag : lags.get(member.id),
@@ -185,7 +188,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
   }
 
   /** Clients need only the nodes, and there may be thousands of them. So they share a census. */
-  #recentCensus(): Promise<Census> {
+  #recentCensus(): Promise<Totals> {
     const nowMs = this.#options.clock.monotonicMs();
     if (this.#recent !== undefined && nowMs < this.#recent.untilMs) return this.#recent.census;
     const census = this.#census(discoveryNamesMax);
@@ -199,75 +202,112 @@ export class LocalView extends ClusterAdmin implements ClusterView {
     return census;
   }
 
-  async #census(namesMax: number): Promise<Census> {
-    const { driver, nodes, clock, sweep } = this.#options;
-    const { folder, node, disk } = driver.options;
+  async #census(namesMax: number): Promise<Totals> {
+    const { driver, streams, nodes, clock, census } = this.#options;
+    await census.ready();
+    const counted = census.take();
     const meta = driver.core.group(metaGroup);
     const counts = { streams: 0, systemStreams: 0 };
-    /** The streams in which a node may lag. */
-    const stored: StoredStream[] = [];
     // The commit index is stored lazily, so a restart can take the catalogue back to an earlier state.
-    const streamsUnknown = meta?.commitIsCurrent !== true;
+    const streamsUnknown = meta?.commitIsCurrent !== true || !counted.isComplete;
     const members = nodes.members();
     const up = new Set(members.filter(mayBeUp).map(({ id }) => id));
-    const tally = new Tally(namesMax, (id) => up.has(id), clock);
+    const tally = new Tally((id) => up.has(id), clock);
     if (meta && !isLed(meta) && !isBetweenLeaders(meta, clock.monotonicMs()))
-      tally.leaderless(metaGroup, metaName, meta.log.voters);
-    await this.#visitStreams((stream) => {
-      counts[isSystemName(stream.creation.name) ? "systemStreams" : "streams"] += 1;
-      if (!driver.dormancy.isAllowed || driver.core.group(stream.id) || sweep.lacks(stream)) stored.push(stream);
-      const replica = driver.group(stream.id);
-      const closed = replica?.state ? undefined : folder.log(stream.id);
-      if (isResting(replica)) {
-        const next = sweep.nextLeader(replica.voters, stream.nodes);
-        // The voter on this disk may be the predecessor of a rebuilt or repaired replica.
-        const isGone = next === node && !replica.voters.includes(replica.self);
-        tally.addResting(stream, replica.voters, isGone ? undefined : next);
-      } else if (closed?.corruption !== undefined) {
-        // The log is an only copy, or the stream lacks the majority to rebuild it. No other node may report that.
-        tally.addResting(stream, driver.votersOf(closed, replicaId(node, disk, closed.generation)));
-      } else tally.add(stream, driver.core.group(stream.id));
+      tally.leaderless(one(metaGroup, []), meta.log.voters);
+    for (const { traits, ids } of counted.idle) {
+      const alike = { count: ids.size, ids: firstOf(ids, namesMax), nodes: traits.nodes };
+      counts.streams += alike.count;
+      if (traits.voters)
+        tally.addResting(alike, traits.voters, this.#standIn(traits.nodes, traits.voters, traits.copy === "voter"));
+      else tally.add(alike, undefined);
+    }
+    const idleLacking = this.#idleUnderReplicated(counted, namesMax);
+    await inSlices(clock, counted.others, (id) => {
+      const entry = streams.catalogue.peek(id);
+      if (entry === undefined) return;
+      counts[isSystemName(entry.name) ? "systemStreams" : "streams"] += 1;
+      this.#addTo(tally, entry);
     });
-    const [lags, lacking] = await Promise.all([lagsOf(this.#led(stored), clock), this.underReplicated()]);
+    const [lags, lacking] = await Promise.all([
+      lagsOf(this.#led(counted.others), clock),
+      this.#awakeUnderReplicated(counted.others),
+    ]);
     const self = members.find(({ isSelf }) => isSelf);
     const { count, first } = tally.withoutLeader;
+    const idle = this.#named(idleLacking, namesMax);
     return {
       tally,
       lags,
-      ownLag: self && this.#ownLag(stored, self),
+      ownLag: self && this.#ownLag(counted.others, self),
       ...counts,
       streamsUnknown,
-      leaderless: { count, first: await this.#leaderless(first, askable(members)) },
-      underReplicated: { count: lacking.length, first: lacking.slice(0, namesMax) },
+      leaderless: { count, first: await this.#leaderless(lowest(first, namesMax), askable(members)) },
+      underReplicated: { count: lacking.length + idle.count, first: [...lacking, ...idle.first].slice(0, namesMax) },
     };
   }
 
-  /** Names of the streams that this node leads, and that have fewer replicas than they should. */
-  async underReplicated(): Promise<readonly string[]> {
-    const { driver, clock, sweep } = this.#options;
-    const voters = nodesOf(driver.core.group(metaGroup)?.log.voters ?? []).length;
-    const awake: StoredStream[] = [];
-    const lacking: string[] = [];
-    await this.#visitStreams((stream) => {
-      const replica = driver.group(stream.id);
-      if (replica === undefined) return;
-      if (!isResting(replica)) awake.push(stream);
-      // The placement stands for the replication factor, which only loading the stream would tell.
-      else if (replica.voters.length < Math.min(stream.nodes.length, voters)) {
-        if (sweep.nextLeader(replica.voters, stream.nodes) === driver.options.node) lacking.push(stream.creation.name);
-      }
-    });
-    return [...(await underReplicated(this.#held(awake), voters, clock)), ...lacking];
+  #addTo(tally: Tally, { id, nodes }: EntryFacts): void {
+    const { driver } = this.#options;
+    const { folder, node, disk } = driver.options;
+    const [g, resting] = [driver.core.group(id), restingReplica(driver, id)];
+    const closed = g ? undefined : folder.peek(id);
+    if (resting) {
+      const { voters, self } = resting;
+      tally.addResting(one(id, nodes), voters, this.#standIn(nodes, voters, voters.includes(self)));
+    } else if (closed?.corruption !== undefined) {
+      // The log is an only copy, or the stream lacks the majority to rebuild it. No other node may report that.
+      tally.addResting(one(id, nodes), driver.votersOf(closed, replicaId(node, disk, closed.generation)));
+    } else tally.add(one(id, nodes), g);
   }
 
-  /** Skips the streams that are being deleted. */
-  async #visitStreams(visit: (stream: StoredStream) => void): Promise<void> {
-    const { streams, clock } = this.#options;
-    let visited = 0;
-    for (const stream of streams.catalogue.streams()) {
-      if (!stream.isDeleting) visit(stream);
-      if (++visited % sliceStreams === 0) await sleep(clock, 0);
-    }
+  #standIn(placement: readonly NodeId[], voters: readonly ReplicaId[], isVoter: boolean): NodeId | undefined {
+    const { driver, sweep } = this.#options;
+    const next = sweep.nextLeader(voters, placement);
+    // The voter on this disk may be the predecessor of a rebuilt or repaired replica.
+    return next === driver.options.node && !isVoter ? undefined : next;
+  }
+
+  /** The number of streams that this node leads, and that have fewer replicas than they should. Undefined if unknown. */
+  async underReplicated(): Promise<number | undefined> {
+    const { census } = this.#options;
+    await census.ready();
+    const counted = census.take();
+    if (!counted.isComplete) return undefined;
+    return this.#idleUnderReplicated(counted, 0).count + (await this.#awakeUnderReplicated(counted.others)).length;
+  }
+
+  #idleUnderReplicated({ idle, others }: Counted, namesMax: number): Listed {
+    const { driver, streams, sweep } = this.#options;
+    const clusterVoters = this.#voterCount;
+    // The placement stands for the replication factor, which only loading the stream would tell.
+    const isLacking = (nodes: readonly NodeId[], voters: readonly ReplicaId[] | undefined) =>
+      voters !== undefined &&
+      voters.length < Math.min(nodes.length, clusterVoters) &&
+      sweep.nextLeader(voters, nodes) === driver.options.node;
+    const resting = others.filter((id) => isLacking(streams.catalogue.nodesOf(id), restingReplica(driver, id)?.voters));
+    const classes = idle.filter(({ traits }) => isLacking(traits.nodes, traits.voters));
+    return {
+      count: classes.reduce((count, { ids }) => count + ids.size, resting.length),
+      first: [...resting, ...classes.flatMap(({ ids }) => firstOf(ids, namesMax))].map((id) => ({ id })),
+    };
+  }
+
+  #awakeUnderReplicated(ids: readonly number[]): Promise<string[]> {
+    return underReplicated(this.#held(ids), this.#voterCount, this.#options.clock);
+  }
+
+  get #voterCount(): number {
+    return nodesOf(this.#options.driver.core.group(metaGroup)?.log.voters ?? []).length;
+  }
+
+  #named(listed: Listed | undefined, namesMax: number): { count: number; first: string[] } {
+    const { count = 0, first = [] } = listed ?? {};
+    return { count, first: lowest(first, namesMax).flatMap(({ id }) => this.#nameOf(id) ?? []) };
+  }
+
+  #nameOf(id: number): string | undefined {
+    return id === metaGroup ? metaName : this.#options.streams.catalogue.peek(id)?.name;
   }
 
   onChange(listener: () => void, { isDiscovery = false } = {}): () => void {
@@ -290,8 +330,8 @@ export class LocalView extends ClusterAdmin implements ClusterView {
   }
 
   /** The lag that no other node can report, because none expects a fetch from this node. */
-  #ownLag(stored: readonly StoredStream[], { role }: Member): ServerLag | undefined {
-    const { driver, sweep, clock } = this.#options;
+  #ownLag(ids: readonly number[], { role }: Member): ServerLag | undefined {
+    const { driver, streams, sweep, clock } = this.#options;
     const meta = driver.core.group(metaGroup);
     // The leader needs a few seconds to miss the voter on this node's earlier disk, which may have been its majority.
     if (role === "voter" && meta && !meta.log.voters.includes(meta.self)) {
@@ -299,18 +339,21 @@ export class LocalView extends ClusterAdmin implements ClusterView {
       if (isReplacing) return { stream: metaName, reason: "catching_up", streams: 1 };
     }
     if (driver.dormancy.isAllowed) {
-      const behind = stored.filter((stream) => sweep.lacks(stream));
-      return behind[0] && { stream: behind[0].creation.name, reason: "catching_up", streams: behind.length };
+      const behind = sweep.lacking();
+      const first = behind.next(0);
+      if (first === undefined) return undefined;
+      return { stream: this.#nameOf(first) ?? "", reason: "catching_up", streams: behind.size };
     }
     // A voter that has lost its disk may have had a stream's only copy. No node reports that stream until its log is loaded.
     const { node, folder } = driver.options;
-    const isMissing = ({ id, nodes, createdMicros }: StoredStream) =>
+    const isMissing = ({ id, nodes, createdMicros }: EntryFacts) =>
       nodes.includes(node) &&
-      folder.log(id)?.corruption === undefined &&
+      folder.peek(id)?.corruption === undefined &&
       !driver.core.group(id) &&
       createdMicros < clock.nowMicros() - newStreamMicros;
+    const stored = ids.flatMap((id) => streams.catalogue.peek(id) ?? []);
     const expected = role === "observer" ? stored : stored.filter(isMissing);
-    return unstartedLag(expected.map(({ id, creation }) => ({ name: creation.name, group: driver.core.group(id) })));
+    return unstartedLag(expected.map(({ id, name }) => ({ name, group: driver.core.group(id) })));
   }
 
   /** When a node entered its current state. Undefined if the recorded time belongs to an earlier state. */
@@ -329,46 +372,45 @@ export class LocalView extends ClusterAdmin implements ClusterView {
     const { node: self, disk } = driver.options;
     disks.set(self, `${self}/${disk}`);
     const isReplaced = (replica: ReplicaId) => (disks.get(nodeOf(replica)) ?? diskOf(replica)) !== diskOf(replica);
-    return streams.map(({ id, name, replicas }) => {
-      const copy = driver.group(id);
+    return streams.flatMap(({ id, replicas }) => {
+      const name = this.#nameOf(id);
+      if (name === undefined) return [];
+      const copy = driver.peek(id);
+      const isKnown = copy && (copy.state || copy.isDormant || driver.options.folder.peek(id)?.corruption);
       return {
         name,
         voters: nodesOf(replicas),
         replaced: nodesOf(replicas.filter(isReplaced)),
         ...(id !== metaGroup && { placement: this.#options.streams.catalogue.nodesOf(id) }),
-        ...(copy &&
-          (copy.state || copy.isDormant || copy.log.corruption) && { last: copy.state?.log.last ?? copy.last }),
+        ...(isKnown && { last: copy.state?.log.last ?? copy.last }),
       };
     });
   }
 
   /** The groups that this node leads, or that other nodes fetch from it. */
-  #led(stored: readonly StoredStream[]): LedGroup[] {
-    const { driver } = this.#options;
-    const led = (id: number, name: string, placement: readonly NodeId[]): LedGroup[] => {
+  #led(ids: readonly number[]): LedGroup[] {
+    const { driver, streams } = this.#options;
+    return [metaGroup, ...ids].flatMap((id) => {
       const group = driver.core.group(id);
-      const replica = group && driver.group(id);
-      // The followers of a group that is waking may not fetch yet. One that is behind reports that itself.
-      const log = replica?.driver.dormancy.hasJustWoken(replica) ? undefined : replica?.log;
       const serves = group && (group.role.kind === "leader" || group.pendingFetches.size > 0);
-      return log && serves ? [{ name, group, log, placement }] : [];
-    };
-    return [
-      ...led(metaGroup, metaName, []),
-      ...stored.flatMap(({ id, creation, nodes }) => led(id, creation.name, nodes)),
-    ];
+      // The followers of a group that is waking may not fetch yet. One that is behind reports that itself.
+      if (!serves || hasJustWoken(driver, id)) return [];
+      const [log, name] = [driver.resident(id)?.log, this.#nameOf(id)];
+      return log && name ? { name, group, log, placement: streams.catalogue.nodesOf(id) } : [];
+    });
   }
 
-  #held(streams: readonly StoredStream[]): HeldStream[] {
-    const { driver, streamOf } = this.#options;
-    return streams.flatMap((stored) => {
-      const group = driver.core.group(stored.id);
-      const stream = streamOf(stored.id);
-      if (group === undefined || stream === undefined) return [];
+  #held(ids: readonly number[]): HeldStream[] {
+    const { driver, streams, streamOf } = this.#options;
+    return ids.flatMap((id) => {
+      const group = driver.core.group(id);
+      if (group === undefined || restingReplica(driver, id)) return [];
+      const [entry, stream] = [streams.catalogue.peek(id), streamOf(id)];
+      if (entry === undefined || stream === undefined) return [];
       return {
-        name: stored.creation.name,
+        name: entry.name,
         group,
-        placed: stored.nodes.length,
+        placed: entry.nodes.length,
         replicationFactor: () => stream.settings.replicationFactor,
         load: () => stream.ready(),
       };
@@ -392,78 +434,89 @@ function askable(members: readonly Member[]): NodeId[] {
   return members.filter(({ isSelf, state }) => !isSelf && state === "alive").map(({ id }) => id);
 }
 
+/** A number of streams, and some of them. Those with the lowest ids are among these. */
+interface Listed<T = { readonly id: number }> {
+  count: number;
+  readonly first: T[];
+}
+
 interface LeaderlessGroup {
   readonly id: number;
-  readonly name: string;
   readonly replicas: readonly ReplicaId[];
 }
 
-/** Counts the streams that each node leads and holds, and those without a leader. Keeps the first `namesMax` names. */
+/** Streams that fare alike. */
+interface Alike {
+  readonly count: number;
+  /** The lowest of their ids. */
+  readonly ids: readonly number[];
+  readonly nodes: readonly NodeId[];
+}
+
+function one(id: number, nodes: readonly NodeId[]): Alike {
+  return { count: 1, ids: [id], nodes };
+}
+
+function lowest<T extends { readonly id: number }>(streams: readonly T[], count: number): T[] {
+  return count === 0 ? [] : streams.toSorted((a, b) => a.id - b.id).slice(0, count);
+}
+
+/** Counts the streams that each node leads and holds, and those without a leader. */
 export class Tally {
-  readonly leads = new Map<NodeId, { count: number; first: string[] }>();
+  readonly leads = new Map<NodeId, Listed>();
   readonly holds = new Map<NodeId, number>();
-  readonly withoutLeader: { count: number; first: LeaderlessGroup[] } = { count: 0, first: [] };
-  readonly #namesMax: number;
+  readonly withoutLeader: Listed<LeaderlessGroup> = { count: 0, first: [] };
   readonly #isUp: (node: NodeId) => boolean;
   readonly #clock: Pick<Clock, "monotonicMs">;
-  /** Dormant replicas share their sets of voters. */
-  readonly #nodesOf = new Map<readonly ReplicaId[], readonly NodeId[]>();
 
-  constructor(namesMax: number, isUp: (node: NodeId) => boolean, clock: Pick<Clock, "monotonicMs">) {
+  constructor(isUp: (node: NodeId) => boolean, clock: Pick<Clock, "monotonicMs">) {
     this.#clock = clock;
-    this.#namesMax = namesMax;
     this.#isUp = isUp;
   }
 
-  /** @param g The local replica. If there is none, this node doesn't know the stream's leader. */
-  add({ id, creation: { name }, nodes }: StoredStream, g: Group | undefined): void {
-    this.#addHolders(nodes, g?.log.voters ?? []);
+  /** @param g The local replica. If there is none, this node doesn't know the leader. */
+  add(streams: Alike, g: Group | undefined): void {
+    const { nodes } = streams;
+    this.#addHolders(streams, g?.log.voters ?? []);
     if (g === undefined) {
       // Normally the nodes that hold the stream report whether it has a leader. If all of them are down, this node must
       // report the stream as leaderless.
-      const isDown = nodes.length > 0 && !nodes.some(this.#isUp);
-      if (isDown)
-        this.leaderless(
-          id,
-          name,
-          nodes.map((node) => replicaId(node, "", 0)),
-        );
+      if (nodes.length === 0 || nodes.some(this.#isUp)) return;
+      const replicas = nodes.map((node) => replicaId(node, "", 0));
+      this.leaderless(streams, replicas);
       return;
     }
     const leader = likelyLeaderOf(g);
-    if (lacksLeader(g) && !isBetweenLeaders(g, this.#clock.monotonicMs())) this.leaderless(id, name, g.log.voters);
-    if (leader !== undefined) this.#addLeader(name, leader);
+    if (lacksLeader(g) && !isBetweenLeaders(g, this.#clock.monotonicMs())) this.leaderless(streams, g.log.voters);
+    if (leader !== undefined) this.#addLeader(streams, leader);
   }
 
-  /** Adds a stream that needs no leader now. @param standIn Undefined if the stream could not elect one. */
-  addResting({ id, creation: { name }, nodes }: StoredStream, voters: readonly ReplicaId[], standIn?: NodeId): void {
-    this.#addHolders(nodes, voters);
-    if (standIn === undefined) this.leaderless(id, name, voters);
-    else this.#addLeader(name, standIn);
+  /** Adds streams that need no leader now. @param standIn Undefined if they could not elect one. */
+  addResting(streams: Alike, voters: readonly ReplicaId[], standIn?: NodeId): void {
+    this.#addHolders(streams, voters);
+    if (standIn === undefined) this.leaderless(streams, voters);
+    else this.#addLeader(streams, standIn);
   }
 
   /**
    * The placement changes before the voters do. A node that was dropped from the placement still counts as a holder until
    * it loses its vote.
    */
-  #addHolders(placement: readonly NodeId[], voters: readonly ReplicaId[]): void {
-    const voting = this.#nodesOf.get(voters) ?? nodesOf(voters);
-    this.#nodesOf.set(voters, voting);
-    for (const node of placement) this.holds.set(node, (this.holds.get(node) ?? 0) + 1);
-    for (const node of voting) if (!placement.includes(node)) this.holds.set(node, (this.holds.get(node) ?? 0) + 1);
+  #addHolders({ count, nodes }: Alike, voters: readonly ReplicaId[]): void {
+    for (const node of new Set([...nodes, ...voters.map(nodeOf)]))
+      this.holds.set(node, (this.holds.get(node) ?? 0) + count);
   }
 
-  #addLeader(name: string, leader: NodeId): void {
+  #addLeader({ count, ids }: Alike, leader: NodeId): void {
     const leads = this.leads.get(leader) ?? { count: 0, first: [] };
-    leads.count += 1;
-    if (leads.first.length < this.#namesMax) leads.first.push(name);
+    leads.count += count;
+    for (const id of ids) leads.first.push({ id });
     this.leads.set(leader, leads);
   }
 
-  leaderless(id: number, name: string, replicas: readonly ReplicaId[]): void {
-    this.withoutLeader.count += 1;
-    if (this.withoutLeader.first.length >= this.#namesMax) return;
-    this.withoutLeader.first.push({ id, name, replicas });
+  leaderless({ count, ids }: Alike, replicas: readonly ReplicaId[]): void {
+    this.withoutLeader.count += count;
+    for (const id of ids) this.withoutLeader.first.push({ id, replicas });
   }
 }
 

@@ -5,6 +5,7 @@
  *   streams cost no traffic.
  * @module
  */
+import { IdRows } from "../base/id-rows.ts";
 import type { ChangeCursor } from "../model/change-cursor.ts";
 import { diskOf, endsBefore, type LogEnd, type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 import type { EndsPage, EndsRequest, GroupEnd } from "../replica/log-ends.ts";
@@ -21,11 +22,14 @@ export interface ComparisonOptions {
 }
 
 export class Comparison {
+  /** When a comparison of many pages last got further than before. */
+  progressAtMs = Number.NEGATIVE_INFINITY;
   readonly #options: ComparisonOptions;
   readonly #cursors = new Map<NodeId, ChangeCursor>();
+  readonly #reached = new Map<NodeId, number>();
   readonly #disks = new Map<NodeId, string>();
   /** For each group in which this node was behind: the furthest end that another node has. */
-  readonly #targets = new Map<number, LogEnd>();
+  readonly #targets = new IdRows("term", "end");
 
   constructor(options: ComparisonOptions) {
     this.#options = options;
@@ -42,6 +46,9 @@ export class Comparison {
       this.#disks.set(node, page.disk);
       for (const end of page.ends) this.#compare(end, node, page.disk);
       fromGroup = page.nextGroup;
+      if (fromGroup === undefined || fromGroup <= (this.#reached.get(node) ?? 0)) continue;
+      this.#reached.set(node, fromGroup);
+      this.progressAtMs = this.#options.driver.options.clock.monotonicMs();
     }
     // A log on the first page may have changed before the last page was made.
     if (first) this.#cursors.set(node, first);
@@ -50,9 +57,9 @@ export class Comparison {
 
   /** Whether another node had more of the group than this node has now. */
   isBehind(group: number): boolean {
-    const target = this.#targets.get(group);
+    const target = this.#targetOf(group);
     if (target === undefined) return false;
-    const own = this.#options.driver.group(group)?.last;
+    const own = this.#options.driver.peek(group)?.last;
     if (own === undefined || endsBefore(own, target)) return true;
     this.#targets.delete(group);
     return false;
@@ -60,17 +67,12 @@ export class Comparison {
 
   /** The groups in which this node may be behind. */
   groups(): Iterable<number> {
-    return this.#targets.keys();
+    return this.#targets;
   }
 
   /** Forgets that a group was behind. The other node's last batches may never be committed. */
   forget(group: number): void {
     this.#targets.delete(group);
-  }
-
-  /** Forgets the groups that are no longer of interest. */
-  keep(isWanted: (group: number) => boolean): void {
-    for (const group of this.#targets.keys()) if (!isWanted(group)) this.#targets.delete(group);
   }
 
   /** Whether a replica's node has reported another disk, so that the replica is gone for good. */
@@ -81,15 +83,22 @@ export class Comparison {
     return current !== undefined && current !== diskOf(replica);
   }
 
-  #compare({ group, ...theirs }: GroupEnd, node: NodeId, disk: string): void {
+  #targetOf(group: number): LogEnd | undefined {
+    const targets = this.#targets;
+    return targets.has(group) ? { term: targets.get(group, "term"), end: targets.get(group, "end") } : undefined;
+  }
+
+  #compare(theirs: GroupEnd, node: NodeId, disk: string): void {
     const { driver, follows } = this.#options;
-    const replica = driver.group(group);
-    const own = replica?.last;
-    if (own?.term === theirs.term && own.end === theirs.end && follows(group, node) && replica)
+    const { group } = theirs;
+    const own = driver.peek(group)?.last;
+    if (own?.term === theirs.term && own.end === theirs.end && follows(group, node))
       driver.dormancy.sameEndOn(group, disk);
-    const furthest = this.#targets.get(group) ?? own;
+    const furthest = this.#targetOf(group) ?? own;
     // rule wake-only-if-behind: otherwise a short outage would wake every group
     if (furthest !== undefined && !endsBefore(furthest, theirs)) return;
-    if (follows(group, node)) this.#targets.set(group, theirs);
+    if (!follows(group, node)) return;
+    this.#targets.set(group, "term", theirs.term);
+    this.#targets.set(group, "end", theirs.end);
   }
 }

@@ -17,7 +17,7 @@ import { diskIdOf } from "./moved-away.ts";
 export function nodesOf({ id, nodes, creation }: StoredStream, driver: RaftDriver): readonly NodeId[] {
   if (nodes.length > 0) return nodes;
   const { core } = driver;
-  const replica = driver.group(id);
+  const replica = driver.peek(id);
   if (replica?.state || replica?.isDormant) return replica.voters.map(nodeOf).filter((node) => node !== "");
   // The log is on another node. Find that node among the voters of `_meta` by its disk id.
   const disks = firstVotersOf(creation).map(({ diskId }) => hexOf(diskId));

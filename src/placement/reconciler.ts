@@ -20,7 +20,7 @@ import { TailraceError } from "../model/errors.ts";
 import { type Member, type MemberList, mayBeUp } from "../model/member.ts";
 import type { RaftEvent } from "../raft/effects.ts";
 import { type Group, isOnlyVoter, upstreamOf } from "../raft/group.ts";
-import { type NodeId, nodeOf, replicaId } from "../raft/types.ts";
+import { isOnNode, type NodeId, nodeOf, replicaId } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
 import type { ReplicaGroup } from "../replica/replica-group.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
@@ -162,7 +162,7 @@ export class Reconciler {
     }
     this.#noticeMoves();
     for (const group of [...this.#unchecked]) this.#visit(group, alive);
-    for (const group of this.#away.keys()) if (!driver.group(group)) this.#away.delete(group);
+    for (const group of this.#away.keys()) if (!driver.peek(group)) this.#away.delete(group);
     streams.reconcile().catch((error: unknown) => this.#failed("creating and removing logs", error));
   }
 
@@ -213,8 +213,7 @@ export class Reconciler {
     const { voters } = g.log;
     if (soleVoter !== undefined || voters.length !== nodes.length || !voters.includes(g.self)) return false;
     if (this.#away.has(g.group) || this.#waiting.has(g.group) || isLeaving(g)) return false;
-    if (!nodes.every((node) => voters.some((voter) => voter[node.length] === "/" && voter.startsWith(node))))
-      return false;
+    if (!nodes.every((node) => voters.some((voter) => isOnNode(voter, node)))) return false;
     return g.role.kind === "follower" || (nodes[0] === this.#options.driver.options.node && this.#views.isSteady(g));
   }
 

@@ -1,9 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { ManualClock } from "../../test/support/manual-clock.ts";
 import { group, oneBatch, ReplicaNode, second, third } from "../../test/support/replica-node.ts";
 import { type NodeId, replicaId } from "../raft/types.ts";
 import { reportEnds } from "../replica/log-ends.ts";
 import { DormantSweep } from "./sweep.ts";
+import { WakeQueue } from "./wake-queue.ts";
 
 /** The sweep of node 1, which has a dormant replica of a stream that is placed on the nodes 1, 2 and 3. */
 async function sweepOf(options: Parameters<typeof ReplicaNode.make>[1] = {}) {
@@ -113,15 +115,15 @@ test("a queued replica lacks something only if it is behind, or has no vote", as
   stream.nodes = ["1", "2", "4"];
   ends.set("2", 1).set("3", 1).set("4", 1);
   await run();
-  assert.deepEqual([sweep.queue.size, sweep.lacks(stream)], [1, false]);
+  assert.deepEqual([sweep.queue.size, sweep.lacking().size], [1, 0]);
   ends.delete("4");
   await run();
   ends.set("4", 9);
   await run();
-  assert.equal(sweep.lacks(stream), true);
+  assert.equal(sweep.lacking().next(0), group);
   const wiped = await sweepOf({ isNamed: false });
   await wiped.run();
-  assert.equal(wiped.sweep.lacks(wiped.stream), true);
+  assert.equal(wiped.sweep.lacking().next(0), group);
 });
 
 test("a node reports a dormant log again only after it was awake", async () => {
@@ -133,4 +135,40 @@ test("a node reports a dormant log again only after it was awake", async () => {
   await driver.open(replica);
   assert.ok(replica.sleep());
   assert.deepEqual(reportEnds(driver, { since, fromGroup: 0 }).ends, ends);
+});
+
+/** A queue of groups that all have work. A wake succeeds at once, and the group stays awake. */
+function queueOf(count: number, canWake: (group: number) => boolean) {
+  const clock = new ManualClock();
+  const awake = new Set<number>();
+  const driver = {
+    options: { clock, folder: {}, settings: { lingeringMaxGroups: 200 } },
+    core: Object.defineProperty({}, "groupCount", { get: () => awake.size }),
+    group: () => undefined,
+  };
+  const seen = { visits: 0 };
+  const hasWork = (group: number) => ++seen.visits > 0 && !awake.has(group);
+  const queue = new WakeQueue({ driver: driver as never, hasWork, canWake, wake: async (group) => awake.add(group) });
+  for (let group = 1; group <= count; group++) queue.add(group);
+  return { queue, clock, awake, seen };
+}
+
+test("while many groups are awake, the queue wakes only 50 more a second", async () => {
+  const { clock, awake } = queueOf(5_000, () => true);
+  await clock.pass(0);
+  const first = awake.size;
+  assert.ok(first >= 200 && first <= 264, `${first} groups are awake`);
+  await clock.pass(1_000);
+  assert.equal(awake.size, first + 50);
+});
+
+test("a long queue counts as moving until it has tried every group, then slows down", async () => {
+  const { queue, clock, awake, seen } = queueOf(20_000, (group) => group === 19_000);
+  await clock.pass(800);
+  assert.deepEqual([awake.size, queue.progressAtMs], [0, 800]);
+  await clock.pass(3_000);
+  const { progressAtMs } = queue;
+  seen.visits = 0;
+  await clock.pass(5_000);
+  assert.deepEqual([awake.size, queue.progressAtMs, seen.visits], [1, progressAtMs, 10_000]);
 });

@@ -1,15 +1,20 @@
 /**
  * Finds the dormant groups that have work to do, and queues them. A *sweep* compares this node's logs with those of the
- * other nodes, and then visits all streams. It runs once a minute, and when a node comes or goes.
+ * other nodes, and then visits all streams. It runs once a minute, and when a node comes or goes. Among very many
+ * streams the visits are rarer: comparisons and changes of the catalogue report nearly all work at once.
  * See also: the comparison (`comparison.ts`), the queue (`wake-queue.ts`), groups that are awake (`reconciler.ts`).
  * @module
  */
+
 import { every } from "../base/every.ts";
+import { IdRows } from "../base/id-rows.ts";
+import { inSlices } from "../base/slices.ts";
 import type { Timer } from "../host/clock.ts";
+import { defaultThresholds } from "../model/thresholds.ts";
 import { hasUpstreamOrLeads, isMajority } from "../raft/group.ts";
-import { type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
+import { isOnNode, type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 import { type NextLeader, nextLeaders } from "../replica/next-leader.ts";
-import type { ReplicaGroup } from "../replica/replica-group.ts";
+import type { ReplicaFacts } from "../replica/replica-group.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import { type AskEnds, Comparison } from "./comparison.ts";
 import { WakeQueue, type WakeQueueOptions } from "./wake-queue.ts";
@@ -49,8 +54,18 @@ const checkMs = 250;
 const retryMinMs = 500;
 /** The first sweep waits at most this long for gossip to find the other nodes, and for their answers. */
 const firstAnswerMaxMs = 30_000;
-/** Streams that are visited without a pause. */
-const sliceStreams = 5_000;
+/** A visit takes a microsecond or two. */
+const pausePerStreamMs = 1;
+/** A node that has just started has its own first comparisons to make, and isn't ready until then. */
+const headStartPerStreamMs = 0.01;
+const { fewStreamsMax } = defaultThresholds;
+
+interface Schedule {
+  atMs: number;
+  /** The pause after a failure. */
+  retryMs: number;
+  readonly notBeforeMs: number;
+}
 
 export class DormantSweep {
   /** Whether this node has compared its logs with those of all live nodes, and has queued the work that it found. */
@@ -61,13 +76,13 @@ export class DormantSweep {
   readonly #options: SweepOptions;
   readonly #comparison: Comparison;
   #up: ReadonlySet<NodeId> = new Set();
-  /** For each live node: when to compare with it next, and the pause after a failure. */
-  readonly #due = new Map<NodeId, { atMs: number; retryMs: number }>();
+  /** For each live node: when to compare with it next. */
+  readonly #due = new Map<NodeId, Schedule>();
+  /** The queued streams whose batches, or whose vote, this node lacked when it last visited them. */
+  readonly #lacking = new IdRows();
   /** Live nodes that have not answered since this node started. */
   readonly #unheard = new Set<NodeId>();
   #firstAtMs: number | undefined;
-  /** Whether the first sweep has stopped waiting for other nodes. */
-  #isLate = false;
   #visitAtMs = 0;
   #isVisiting = false;
   readonly #timer: Timer;
@@ -76,7 +91,7 @@ export class DormantSweep {
     const { driver, askEnds: ask, wake } = options;
     this.#options = options;
     this.#comparison = new Comparison({ driver, ask, follows: (group, node) => this.#follows(group, node) });
-    const hasWork = (group: number) => this.#hasWork(options.streams.entry(group));
+    const hasWork = (group: number) => this.#checkWork(group, options.streams.entry(group));
     this.queue = new WakeQueue({ driver, wake, hasWork, canWake: (group) => this.#canWake(group) });
     this.#timer = every(driver.options.clock, checkMs, () => this.#check(), { startsNow: true });
   }
@@ -99,13 +114,11 @@ export class DormantSweep {
     if (Number.isFinite(due.atMs)) due.atMs = 0;
   }
 
-  /** Whether this node has yet to get batches of a queued stream, or its vote. Other work leaves its copy as it is. */
-  lacks({ id, nodes }: SweptStream): boolean {
-    if (!this.queue.has(id)) return false;
-    const { driver } = this.#options;
-    const replica = driver.group(id);
-    if (replica === undefined || this.#comparison.isBehind(id)) return true;
-    return nodes.includes(driver.options.node) && !replica.voters.includes(replica.self);
+  /** The queued streams of which this node has yet to get batches, or its vote. Other work leaves its copy as it is. */
+  lacking(): Pick<IdRows, "size" | "next"> {
+    const { streams } = this.#options;
+    if (this.#lacking.size <= fewStreamsMax) for (const id of this.#lacking) this.#checkWork(id, streams.entry(id));
+    return this.#lacking;
   }
 
   #isLive(replica: ReplicaId): boolean {
@@ -120,13 +133,22 @@ export class DormantSweep {
     if (!driver.dormancy.isAllowed || !streams.isCurrent()) return;
     const nowMs = clock.monotonicMs();
     this.#firstAtMs ??= nowMs;
-    if (!this.hasSwept && !this.#isLate && nowMs >= this.#firstAtMs + firstAnswerMaxMs) {
-      this.#isLate = true;
-      this.#visitAtMs = 0;
-    }
     // rule compare-logs: a replica that was down would look current, and the others' batches would keep too few copies
-    for (const [node, due] of this.#due) if (nowMs >= due.atMs) void this.#compareWith(node, due);
-    this.#visitIfDue();
+    for (const [node, due] of this.#due)
+      if (nowMs >= Math.max(due.atMs, due.notBeforeMs)) this.#start(this.#compareWith(node, due));
+    if (!this.#isVisiting && nowMs >= this.#visitAtMs) this.#start(this.#visitAll());
+    this.#checkSwept();
+  }
+
+  #start(work: Promise<void>): void {
+    work.then(() => this.#checkSwept()).catch((error: unknown) => this.#options.driver.broken(error));
+  }
+
+  #checkSwept(): void {
+    const nowMs = this.#options.driver.options.clock.monotonicMs();
+    if (this.hasSwept || this.#isVisiting || nowMs >= this.#visitAtMs) return;
+    const isLate = nowMs >= Math.max(this.#firstAtMs ?? nowMs, this.#comparison.progressAtMs) + firstAnswerMaxMs;
+    this.hasSwept = isLate || (this.#unheard.size === 0 && this.#seesMajority());
   }
 
   #updatePeers(): void {
@@ -135,6 +157,7 @@ export class DormantSweep {
     const up = new Set([driver.options.node, ...live.map(({ id }) => id)]);
     if (up.size === this.#up.size && [...up].every((node) => this.#up.has(node))) return;
     this.#up = up;
+    this.queue.retry();
     this.#visitAtMs = 0;
     for (const node of this.#due.keys()) {
       if (up.has(node)) continue;
@@ -145,44 +168,41 @@ export class DormantSweep {
     }
     for (const { id } of live) {
       if (this.#due.has(id)) continue;
-      this.#due.set(id, { atMs: 0, retryMs: retryMinMs });
+      const headStartMs = this.hasSwept ? headStartPerStreamMs * Math.max(driver.groupCount - fewStreamsMax, 0) : 0;
+      this.#due.set(id, {
+        atMs: 0,
+        retryMs: retryMinMs,
+        notBeforeMs: driver.options.clock.monotonicMs() + headStartMs,
+      });
       if (!this.hasSwept) this.#unheard.add(id);
     }
     driver.submit({ kind: "observers", nodes: live.flatMap(({ id, isObserver }) => (isObserver ? id : [])) });
   }
 
   /** Each node has its own schedule, so that one that is slow delays no other. */
-  async #compareWith(node: NodeId, due: { atMs: number; retryMs: number }): Promise<void> {
-    const { driver, intervalMs = defaultIntervalMs } = this.#options;
+  async #compareWith(node: NodeId, due: Schedule): Promise<void> {
+    const { driver, streams, intervalMs = defaultIntervalMs } = this.#options;
+    const { clock } = driver.options;
     due.atMs = Number.POSITIVE_INFINITY;
     const hasAnswered = await this.#comparison.compareWith(node);
-    due.atMs = driver.options.clock.monotonicMs() + (hasAnswered ? intervalMs : due.retryMs);
+    await inSlices(clock, this.#comparison.groups(), (group) => {
+      if (this.#lacking.has(group)) return;
+      const stream = streams.entry(group);
+      if (streams.isDeleted(group) || this.#holds(stream) === false) this.#comparison.forget(group);
+      else this.#visit(stream);
+    });
+    due.atMs = clock.monotonicMs() + (hasAnswered ? intervalMs : due.retryMs);
     due.retryMs = hasAnswered ? retryMinMs : Math.min(2 * due.retryMs, intervalMs);
-    if (hasAnswered && this.#unheard.delete(node)) this.#visitAtMs = 0;
-    for (const group of this.#comparison.groups()) this.#visit(this.#options.streams.entry(group));
-  }
-
-  #visitIfDue(): void {
-    const { driver, intervalMs = defaultIntervalMs } = this.#options;
-    const nowMs = driver.options.clock.monotonicMs();
-    if (this.#isVisiting || nowMs < this.#visitAtMs) return;
-    this.#visitAtMs = nowMs + intervalMs;
-    this.#visitAll().catch((error: unknown) => driver.broken(error));
+    if (hasAnswered) this.#unheard.delete(node);
   }
 
   async #visitAll(): Promise<void> {
-    const { driver, streams } = this.#options;
-    const hasHeardAll = this.#isLate || (this.#unheard.size === 0 && this.#seesMajority());
+    const { driver, streams, intervalMs = defaultIntervalMs } = this.#options;
+    const { clock } = driver.options;
+    this.#visitAtMs = clock.monotonicMs() + Math.max(intervalMs, pausePerStreamMs * driver.groupCount);
     this.#isVisiting = true;
-    let visited = 0;
-    for (const stream of streams.all()) {
-      this.#visit(stream);
-      visited += 1;
-      if (visited % sliceStreams === 0) await driver.sleep(0);
-    }
-    this.#comparison.keep((group) => !streams.isDeleted(group) && this.#holds(streams.entry(group)) !== false);
+    await inSlices(clock, streams.all(), (stream) => this.#visit(stream));
     this.#isVisiting = false;
-    this.hasSwept ||= hasHeardAll;
   }
 
   /**
@@ -198,12 +218,24 @@ export class DormantSweep {
     if (stream === undefined) return;
     const g = this.#options.driver.core.group(stream.id);
     // The reconciler takes care of a group that has a leader.
-    if (!(g && hasUpstreamOrLeads(g)) && this.#hasWork(stream)) this.queue.add(stream.id);
+    if (!(g && hasUpstreamOrLeads(g)) && this.#checkWork(stream.id, stream)) this.queue.add(stream.id);
   }
 
-  #hasWork(stream: SweptStream | undefined): boolean {
-    if (stream === undefined || stream.isDeleting) return false;
-    const replica = this.#options.driver.group(stream.id);
+  /** Returns whether a stream has work, and keeps `#lacking` current. */
+  #checkWork(id: number, stream: SweptStream | undefined): boolean {
+    const replica = this.#options.driver.peek(id);
+    const hasWork = stream !== undefined && !stream.isDeleting && this.#hasWork(stream, replica);
+    if (hasWork && this.#lacks(stream, replica)) this.#lacking.add(id);
+    else this.#lacking.delete(id);
+    return hasWork;
+  }
+
+  #lacks({ id, nodes }: SweptStream, replica: ReplicaFacts | undefined): boolean {
+    if (replica === undefined || this.#comparison.isBehind(id)) return true;
+    return nodes.includes(this.#options.driver.options.node) && !replica.voters.includes(replica.self);
+  }
+
+  #hasWork(stream: SweptStream, replica: ReplicaFacts | undefined): boolean {
     if (replica === undefined) return this.#holds(stream) === true;
     if (!replica.isOnDemand) return false;
     const { state } = replica;
@@ -215,21 +247,20 @@ export class DormantSweep {
   }
 
   /** Whether the voters differ from the placement, and the reconciler could do something about it now. */
-  #isMisplaced({ self, voters }: ReplicaGroup, { nodes }: SweptStream): boolean {
+  #isMisplaced({ self, voters }: ReplicaFacts, { nodes }: SweptStream): boolean {
     const isPlacedHere = nodes.includes(this.#options.driver.options.node);
     const isVoter = voters.includes(self);
     if (nodes.length === 0 || (this.#options.isObserver && !isPlacedHere && !isVoter)) return false;
     // rule queue-new-replica: after a wipe, the logs of an empty stream are equal, but the old disk is still its voter
     if (isPlacedHere && !isVoter) return true;
-    const voting = voters.map(nodeOf);
-    const missing = nodes.filter((node) => !voting.includes(node));
+    const missing = nodes.filter((node) => !voters.some((voter) => isOnNode(voter, node)));
     if (missing.length > 0) return missing.some((node) => this.#up.has(node));
     return !isPlacedHere || voters.length > nodes.length;
   }
 
   #canWake(group: number): boolean {
     const { driver, streams } = this.#options;
-    const [replica, stream] = [driver.group(group), streams.entry(group)];
+    const [replica, stream] = [driver.peek(group), streams.entry(group)];
     if (replica === undefined || stream === undefined) return false;
     if (isChosen(replica, stream) || this.nextLeader(replica.voters, stream.nodes) !== undefined) return true;
     // A replica that is new or behind may know only voters that the stream no longer has.
@@ -252,13 +283,13 @@ export class DormantSweep {
     // The other node's catalogue may be ahead.
     if (stream === undefined) return !streams.isDeleted(group);
     // A standalone node's stream has no placement, and its first voter has no name. This node may have no replica yet.
-    const holders = stream.nodes.length > 0 ? stream.nodes : (driver.group(group)?.voters.map(nodeOf) ?? [""]);
+    const holders = stream.nodes.length > 0 ? stream.nodes : (driver.peek(group)?.voters.map(nodeOf) ?? [""]);
     // rule ignore-removed-replicas: such a replica gets no more batches, so it may differ for ever
     return this.#holds(stream) === true && (holders.includes(node) || holders.includes(""));
   }
 }
 
 /** Whether `cluster recover` chose this replica to continue the stream, and the replica hasn't done so yet. */
-function isChosen(replica: ReplicaGroup, { soleVoter }: SweptStream): boolean {
+function isChosen(replica: ReplicaFacts, { soleVoter }: SweptStream): boolean {
   return soleVoter?.replica === replica.self && soleVoter.endIndex === replica.last.end;
 }

@@ -4,6 +4,7 @@
  * See also: which groups have work (`sweep.ts`).
  * @module
  */
+import { IdRows } from "../base/id-rows.ts";
 import type { Timer } from "../host/clock.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
 
@@ -22,17 +23,27 @@ const wakingMax = 64;
 const workingMax = 1024;
 /** After this time a group gives up its place, and goes to the end of the queue. */
 const workingMaxMs = 30_000;
-/** Maximum number of groups that one tick passes over because they can't be woken. */
+/**
+ * A group stays awake for up to 20 s after its work, and takes up to 20 KB meanwhile. So while more than
+ * `lingeringMaxGroups` are awake, a tick wakes only this many. Clients can't starve the queue.
+ */
+const crowdedWakesMax = 5;
+/** Maximum number of groups that one tick passes over because they can't be woken, or have no work left. */
 const skipsMax = 2_000;
 const tickMs = 100;
 /** Pause after a tick that had nothing to wake, or to wait for. */
 const stuckMs = 1_000;
 
-export class WakeQueue {
-  /** When a group last completed its work. */
+export class WakeQueue implements Iterable<number> {
+  /** When a group last completed its work, or the queue still had groups to try. */
   progressAtMs = Number.NEGATIVE_INFINITY;
   readonly #options: WakeQueueOptions;
-  readonly #waiting = new Set<number>();
+  readonly #waiting = new IdRows();
+  /** Where the rotation continues. */
+  #nextId = 0;
+  /** The number of groups that were passed over since one completed its work. */
+  #skipped = 0;
+  #wakesInTick = 0;
   readonly #waking = new Set<number>();
   /** Groups that are awake, and when each gives up its place. */
   readonly #working = new Map<number, number>();
@@ -48,7 +59,7 @@ export class WakeQueue {
   }
 
   /** The groups that have work. */
-  *groups(): Iterable<number> {
+  *[Symbol.iterator](): Iterator<number> {
     yield* this.#working.keys();
     yield* this.#waking;
     yield* this.#waiting;
@@ -64,6 +75,11 @@ export class WakeQueue {
     this.#schedule(0);
   }
 
+  /** Called when groups may have become able to wake. */
+  retry(): void {
+    this.#skipped = 0;
+  }
+
   stop(): void {
     this.#isStopped = true;
     this.#timer?.cancel();
@@ -71,33 +87,49 @@ export class WakeQueue {
 
   #schedule(delayMs: number): void {
     if (this.#timer || this.#isStopped) return;
-    this.#timer = this.#options.driver.options.clock.after(delayMs, () => {
+    const { clock } = this.#options.driver.options;
+    this.#timer = clock.after(delayMs, () => {
       this.#timer = undefined;
       for (const [group, untilMs] of this.#working) this.#checkWork(group, untilMs);
-      this.#wakeNext(skipsMax);
-      if (this.size > 0) this.#schedule(this.size > this.#waiting.size ? tickMs : stuckMs);
+      this.#wakesInTick = 0;
+      const isSearching = this.#wakeNext(skipsMax) && this.#skipped < this.#waiting.size;
+      if (isSearching) this.progressAtMs = clock.monotonicMs();
+      const isBusy = isSearching || this.size > this.#waiting.size;
+      if (this.size > 0) this.#schedule(isBusy ? tickMs : stuckMs);
     });
   }
 
-  #wakeNext(skipsMax: number): void {
+  /** Returns whether it has passed over `skipsMax` groups. */
+  #wakeNext(skipsMax: number): boolean {
     const { driver, hasWork, canWake } = this.#options;
     // A vote must be saved.
-    if (this.#isStopped || driver.options.folder.noSpace) return;
-    const skipped: number[] = [];
-    for (const group of this.#waiting) {
+    if (this.#isStopped || driver.options.folder.noSpace) return false;
+    const isCrowded = driver.core.groupCount >= driver.options.settings.lingeringMaxGroups;
+    let skips = 0;
+    for (let left = this.#waiting.size; left > 0 && skips < skipsMax; left--) {
       const isFull = this.#waking.size >= wakingMax || this.#waking.size + this.#working.size >= workingMax;
-      if (isFull || skipped.length >= skipsMax) break;
-      this.#waiting.delete(group);
-      if (!hasWork(group)) continue;
-      if (canWake(group)) void this.#wake(group);
-      else skipped.push(group);
+      // rule queue-bounds-awake-groups: after a wipe, the groups that linger would fill the memory
+      if (isCrowded && this.#wakesInTick >= crowdedWakesMax) break;
+      const group = this.#waiting.next(this.#nextId) ?? this.#waiting.next(0);
+      if (isFull || group === undefined) break;
+      this.#nextId = group + 1;
+      if (!hasWork(group)) {
+        this.#waiting.delete(group);
+        skips += 1;
+      } else if (canWake(group)) void this.#wake(group);
+      else {
+        this.#skipped += 1;
+        skips += 1;
+      }
     }
-    for (const group of skipped) this.#waiting.add(group);
+    return skips === skipsMax;
   }
 
   async #wake(group: number): Promise<void> {
     const { driver, wake } = this.#options;
+    this.#waiting.delete(group);
     this.#waking.add(group);
+    this.#wakesInTick += 1;
     driver.group(group)?.seekLeader();
     const isAwake = await wake(group).then(
       () => true,
@@ -112,9 +144,11 @@ export class WakeQueue {
   #checkWork(group: number, untilMs: number): void {
     const { driver, hasWork } = this.#options;
     const nowMs = driver.options.clock.monotonicMs();
-    const replica = driver.group(group);
-    if (!hasWork(group)) this.progressAtMs = nowMs;
-    else if (!(replica?.state || replica?.isOpening) || nowMs >= untilMs) this.#waiting.add(group);
+    if (!hasWork(group)) {
+      this.progressAtMs = nowMs;
+      this.#skipped = 0;
+    } else if (!(driver.core.group(group) || driver.peek(group)?.isOpening) || nowMs >= untilMs)
+      this.#waiting.add(group);
     else return;
     this.#working.delete(group);
   }

@@ -29,6 +29,11 @@ export function nodeOf(replica: ReplicaId): NodeId {
   return replica.slice(0, replica.lastIndexOf("/", replica.lastIndexOf("/") - 1));
 }
 
+/** Like a comparison with `nodeOf`, but creates no string. */
+export function isOnNode(replica: ReplicaId, node: NodeId): boolean {
+  return replica[node.length] === "/" && replica.startsWith(node);
+}
+
 /** Returns a replica's node and disk as `NODE/DISK`. */
 export function diskOf(replica: ReplicaId): string {
   return replica.slice(0, replica.lastIndexOf("/"));

@@ -136,7 +136,7 @@ export class RaftDriver implements GroupDriver {
   }
 
   /** The voters according to a log. Equal sets are the same array, so they cost no memory for each replica. */
-  votersOf({ note }: GroupLog, self: ReplicaId): readonly ReplicaId[] {
+  votersOf({ note }: Pick<GroupLog, "note">, self: ReplicaId): readonly ReplicaId[] {
     const key = self + String.fromCharCode(...note);
     const shared = this.#sharedVoters.get(key);
     if (shared) return shared;

@@ -10,7 +10,7 @@ import type { LeadershipMoved, LeadershipRequest } from "../../routing/cluster-v
 import { metaGroup, metaName } from "../../stream/meta-log.ts";
 import type { Placement, StoredStream } from "../../wire/catalogue.ts";
 import { type AdminContext, rejected, startedMaxMs } from "../common/admin-context.ts";
-import { isResting, leaderOf } from "../common/group-status.ts";
+import { leaderOf, restingReplica } from "../common/group-status.ts";
 
 const what = "Cannot change the leader";
 
@@ -123,7 +123,7 @@ async function applyPlacements(context: AdminContext, placements: readonly Place
   const isDone = ({ id, nodes: [first] }: Placement) => {
     const g = driver.core.group(id);
     // Without a local replica, this node can't check the result, so the transfer counts as done.
-    return g === undefined || isResting(driver.group(id)) || leaderOf(g) === first;
+    return g === undefined || restingReplica(driver, id) !== undefined || leaderOf(g) === first;
   };
   await context.until(() => placements.every(isDone));
   const late = placements.filter((placement) => !isDone(placement));

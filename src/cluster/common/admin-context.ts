@@ -164,7 +164,10 @@ export function notReady(what: string, why: string, todo: string): TailraceError
   return new TailraceError("not_ready", { what, why, todo }, { retryAfterMs: 1000 });
 }
 
-/** Lists at most `max` names for a message, followed by the number of omitted ones. */
-export function listed(names: readonly string[], max: number): string {
-  return names.slice(0, max).join(", ") + (names.length > max ? ` and ${names.length - max} more` : "");
+/**
+ * Lists at most `max` names for a message, followed by the number of omitted ones.
+ * @param count The total, if `names` is incomplete.
+ */
+export function listed(names: readonly string[], max: number, count = names.length): string {
+  return names.slice(0, max).join(", ") + (count > max ? ` and ${count - max} more` : "");
 }

@@ -1,16 +1,17 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ReplicaNode, until } from "../../../test/support/replica-node.ts";
+import { group, ReplicaNode, until } from "../../../test/support/replica-node.ts";
 import { isCampaigning } from "../../raft/group.ts";
-import { isResting } from "./group-status.ts";
+import { restingReplica } from "./group-status.ts";
 
 test("a group that wakes counts as leaderless only if its election takes long", async () => {
   const node = await ReplicaNode.make(() => ({}), { isDormant: true });
-  assert.equal(isResting(node.replica), true);
+  const isResting = () => restingReplica(node.driver, group) !== undefined;
+  assert.equal(isResting(), true);
   node.replica.requestLeader();
   await until(() => !node.replica.isDormant);
   node.clock.passes();
-  assert.deepEqual([isCampaigning(node.core), isResting(node.replica)], [true, true]);
+  assert.deepEqual([isCampaigning(node.core), isResting()], [true, true]);
   node.clock.monotonicMs = () => 6_000;
-  assert.equal(isResting(node.replica), false);
+  assert.equal(isResting(), false);
 });

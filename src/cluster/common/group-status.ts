@@ -13,7 +13,8 @@ import {
 } from "../../raft/group.ts";
 import { durableEndOf } from "../../raft/quorum.ts";
 import { type NodeId, nodeOf, type ReplicaId } from "../../raft/types.ts";
-import type { ReplicaGroup } from "../../replica/replica-group.ts";
+import type { RaftDriver } from "../../replica/raft-driver.ts";
+import type { ReplicaFacts } from "../../replica/replica-group.ts";
 
 /** A leadership transfer takes a few round trips. */
 const betweenLeadersMs = 1_000;
@@ -70,17 +71,21 @@ export function isBetweenLeaders({ wasLed, leaderlessSinceMs }: Group, nowMs: nu
 }
 
 /**
- * Whether a group has no leader because it needs none, or is only just waking. Its next leader (`replica/next-leader.ts`)
- * stands in, so it counts as leaderless only if an election would fail.
+ * The replica of a group that has no leader because it needs none, or is only just waking. Its next leader
+ * (`replica/next-leader.ts`) stands in, so it counts as leaderless only if an election would fail.
  */
-export function isResting(replica: ReplicaGroup | undefined): replica is ReplicaGroup {
-  if (!replica?.isOnDemand) return false;
+export function restingReplica(driver: RaftDriver, group: number): ReplicaFacts | undefined {
+  const replica = driver.peek(group);
+  if (!replica?.isOnDemand) return undefined;
   const { state } = replica;
-  if (state === undefined) return true;
-  return (
-    !isLed(state) &&
-    (state.role.kind === "follower" || (replica.driver.dormancy.hasJustWoken(replica) && isCampaigning(state)))
-  );
+  if (state === undefined) return replica;
+  const isWaking = hasJustWoken(driver, group) && isCampaigning(state);
+  return !isLed(state) && (state.role.kind === "follower" || isWaking) ? replica : undefined;
+}
+
+export function hasJustWoken(driver: RaftDriver, group: number): boolean {
+  const replica = driver.resident(group);
+  return replica !== undefined && driver.dormancy.hasJustWoken(replica);
 }
 
 /** The followers of a group. Empty unless this node leads it. */

@@ -7,11 +7,12 @@ import { type Member, mayBeUp } from "../../model/member.ts";
 import { streamLabels } from "../../model/stream-labels.ts";
 import type { DormantSweep } from "../../placement/sweep.ts";
 import { type Group, upstreamOf } from "../../raft/group.ts";
-import { type NodeId, nodeOf } from "../../raft/types.ts";
+import { type NodeId, nodeOf, type ReplicaId } from "../../raft/types.ts";
 import type { RaftDriver } from "../../replica/raft-driver.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import { metaGroup, metaName } from "../../stream/meta-log.ts";
-import { behind, followersOf, isResting, lacksLeader } from "../common/group-status.ts";
+import { behind, followersOf, lacksLeader, restingReplica } from "../common/group-status.ts";
+import type { Census } from "../status/census.ts";
 import type { ClusterFacts, GroupMetrics, GroupRole, NodeState } from "./metrics.ts";
 import type { ReplicationWatch } from "./replication-watch.ts";
 
@@ -21,13 +22,14 @@ export interface MetricsDependencies extends Pick<ClusterFacts, "votersWanted" |
   readonly watch: ReplicationWatch;
   /** Used only for groups that may be dormant. */
   readonly sweep: Pick<DormantSweep, "nextLeader" | "queue">;
-  /** Names of the streams that this node leads and that have too few replicas. */
-  readonly underReplicated: () => Promise<readonly string[]>;
+  readonly census: Pick<Census, "take">;
+  /** Counts the streams that this node leads and that have too few replicas. */
+  readonly underReplicated: ClusterFacts["underReplicated"];
   readonly members: () => readonly Member[];
 }
 
 export function metricsSource(dependencies: MetricsDependencies): ClusterFacts {
-  const { driver, streams, watch, sweep, underReplicated, members, votersWanted, foreignSeeds } = dependencies;
+  const { driver, streams, watch, sweep, census, underReplicated, members, votersWanted, foreignSeeds } = dependencies;
   return {
     voters: () => new Set(driver.core.group(metaGroup)?.log.voters.map(nodeOf)).size,
     votersWanted,
@@ -37,31 +39,33 @@ export function metricsSource(dependencies: MetricsDependencies): ClusterFacts {
       if (meta) yield meta;
       const labelOf = streamLabels(streams.catalogue.facts);
       for (const id of Array.from(driver.core.groups(), ({ group }) => group).sort((a, b) => a - b)) {
-        const stored = streams.catalogue.stream(id);
-        const found = stored && metricsOf(driver, id, labelOf(stored.creation.name));
+        const stored = streams.catalogue.peek(id);
+        const found = stored && metricsOf(driver, id, labelOf(stored.name));
         if (!found) continue;
-        const replica = driver.group(id);
-        yield isResting(replica)
-          ? { ...found, hasLeader: sweep.nextLeader(replica.voters, stored.nodes) !== undefined }
-          : found;
+        const replica = restingReplica(driver, id);
+        yield replica ? { ...found, hasLeader: sweep.nextLeader(replica.voters, stored.nodes) !== undefined } : found;
       }
     },
     unreachable() {
       const up = new Set(members().flatMap((member) => (mayBeUp(member) ? member.id : [])));
+      const isDown = (nodes: readonly NodeId[], voters: readonly ReplicaId[] | undefined) =>
+        voters ? !sweep.nextLeader(voters, nodes) : nodes.length > 0 && !nodes.some((node) => up.has(node));
+      const { idle, others } = census.take();
       let count = 0;
-      for (const { id, nodes } of streams.catalogue.streams()) {
-        if (driver.core.group(id)) continue;
-        const replica = driver.group(id);
-        const isDown = isResting(replica)
-          ? !sweep.nextLeader(replica.voters, nodes)
-          : nodes.length > 0 && !nodes.some((node) => up.has(node));
-        if (isDown) count += 1;
-      }
+      for (const { traits, ids } of idle) if (isDown(traits.nodes, traits.voters)) count += ids.size;
+      for (const id of others)
+        if (!driver.core.group(id) && isDown(streams.catalogue.nodesOf(id), restingReplica(driver, id)?.voters))
+          count += 1;
       return count;
     },
-    dormant: () => (driver.dormancy.isAllowed ? driver.groupCount - driver.core.groupCount : 0),
+    dormant() {
+      if (!driver.dormancy.isAllowed) return 0;
+      const placeholders = census.take().idle.filter(({ traits }) => traits.copy === "placeholder");
+      const logs = driver.options.folder.groupCount - placeholders.reduce((count, { ids }) => count + ids.size, 0);
+      return Math.max(logs - driver.core.groupCount, 0);
+    },
     queued: () => (driver.dormancy.isAllowed ? sweep.queue.size : 0),
-    underReplicated: async () => (await underReplicated()).length,
+    underReplicated,
     counts: () => watch,
     self: driver.options.node,
     nodes() {

@@ -50,8 +50,8 @@ export interface ClusterFacts {
   dormant(): number;
   /** The number of groups that this node must wake, to catch up or to change their voters. */
   queued(): number;
-  /** Streams that this node leads, and that have fewer voters than they should. */
-  underReplicated(): Promise<number>;
+  /** Streams that this node leads, and that have fewer voters than they should. Undefined while that is unknown. */
+  underReplicated(): Promise<number | undefined>;
   /** The number of nodes that vote in `_meta`. */
   voters(): number;
   readonly votersWanted: number;
@@ -110,7 +110,10 @@ export function registerClusterMetrics(registry: Registry, facts: ClusterFacts):
   const queuedHelp = "Idle groups in which this node has yet to catch up, or whose voters have yet to change";
   gauge("tailrace_groups_queued", queuedHelp, () => facts.queued());
   const lackingHelp = "Streams led by this node with fewer replicas than their replication factor";
-  gauges("tailrace_streams_under_replicated", lackingHelp, [], async () => [[{}, await facts.underReplicated()]]);
+  gauges("tailrace_streams_under_replicated", lackingHelp, [], async () => {
+    const count = await facts.underReplicated();
+    return count === undefined ? [] : [[{}, count]];
+  });
   gauge("tailrace_voters", "Voters of the cluster, whether they are up or not", () => facts.voters());
   gauge("tailrace_voters_wanted", "The setting voters-wanted", () => facts.votersWanted);
   const seedsHelp = "Seeds of this node that belong to another cluster";

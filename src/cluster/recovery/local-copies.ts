@@ -1,4 +1,4 @@
-import type { GroupLog } from "../../log/state/types.ts";
+import type { LogFacts } from "../../log/state/types.ts";
 import { isPlaceholder, type NodeCopies, type StreamCopy } from "../../peer/copies.ts";
 import type { Group } from "../../raft/group.ts";
 import { type NodeId, nodeOf, type ReplicaId, replicaId } from "../../raft/types.ts";
@@ -16,14 +16,19 @@ export function localCopies(
   driver: RaftDriver,
   catalogue: { stream(id: number): StoredStream | undefined } | undefined,
   nodes: readonly NodeId[],
-  { fromGroup = 0, maxCount = Number.POSITIVE_INFINITY, withPlaceholders = true, withAll = false } = {},
+  {
+    fromGroup = 0,
+    endGroup = Number.POSITIVE_INFINITY,
+    maxCount = Number.POSITIVE_INFINITY,
+    withPlaceholders = true,
+    withAll = false,
+  } = {},
 ): NodeCopies {
   const { folder, node, disk } = driver.options;
-  const ids = nodes.length > 0 ? [...folder.groups()].filter((id) => id >= fromGroup && id !== metaGroup) : [];
   const copies: StreamCopy[] = [];
-  for (const id of ids.sort((a, b) => a - b)) {
-    if (copies.length === maxCount) break;
-    const [log, state] = [folder.log(id), driver.group(id)?.state];
+  for (const id of nodes.length > 0 ? folder.groups(Math.max(fromGroup, metaGroup + 1)) : []) {
+    if (copies.length === maxCount || id >= endGroup) break;
+    const [log, state] = [folder.peek(id), driver.core.group(id)];
     // rule report-unloaded-logs
     const copy = log && (state ? loadedCopy(state, log) : storedCopy(driver, log, catalogue?.stream(id)));
     if (!log || !copy || (isPlaceholder(copy) && !withPlaceholders)) continue;
@@ -38,7 +43,7 @@ export function localCopies(
   return { disk: `${node}/${disk}`, copies, dataFolder: folder.path };
 }
 
-function loadedCopy(g: Group, { durableEnd }: GroupLog): StreamCopy {
+function loadedCopy(g: Group, { durableEnd }: LogFacts): StreamCopy {
   const { group, self: replica } = g;
   const { voters, last } = g.log;
   // Only a voter can tell whether there is a leader. A non-voter may be fetching from another follower, even when
@@ -48,10 +53,10 @@ function loadedCopy(g: Group, { durableEnd }: GroupLog): StreamCopy {
 }
 
 /** Undefined for a log that may never be loaded. */
-function storedCopy(driver: RaftDriver, log: GroupLog, stream: StoredStream | undefined): StreamCopy | undefined {
+function storedCopy(driver: RaftDriver, log: LogFacts, stream: StoredStream | undefined): StreamCopy | undefined {
   const { group, generation, corruption } = log;
   const { term, index, offset: endOffset } = log.durableEnd;
-  const added = driver.group(group);
+  const added = driver.peek(group);
   const isDormant = added?.isDormant === true;
   const replica = added?.self ?? replicaId(driver.options.node, driver.options.disk, generation);
   const voters = isDormant ? added.voters : driver.votersOf(log, replica);
@@ -75,12 +80,12 @@ function storedCopy(driver: RaftDriver, log: GroupLog, stream: StoredStream | un
  */
 function corruptCopy(
   driver: RaftDriver,
-  { group, generation }: GroupLog,
+  { group, generation }: LogFacts,
   voters: readonly ReplicaId[],
   { nodes, creation }: StoredStream,
 ): StreamCopy {
   const { node, disk } = driver.options;
-  const stays = driver.group(group) !== undefined;
+  const stays = driver.peek(group) !== undefined;
   const replica = replicaId(node, disk, stays ? generation : generation + 1);
   const endIndex = !stays && nodes.length > 1 && nodes.includes(node) ? 1 : 0;
   return { group, replica, voters, term: 0, endIndex, endOffset: creation.startOffset, isLed: false };

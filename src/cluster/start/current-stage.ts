@@ -135,7 +135,7 @@ export class CurrentStage {
   /** Describes a stream for a log line. */
   describeStream(id: number): string {
     if (id === metaGroup) return "the catalogue";
-    const name = this.routing?.streams.byId(id)?.name;
+    const name = this.routing?.streams.catalogue.peek(id)?.name;
     return name === undefined ? `the stream with id ${id}` : `stream ${JSON.stringify(name)} (id ${id})`;
   }
 }

@@ -50,7 +50,7 @@ export async function startReplication(joined: Joined): Promise<Replicating> {
   const observers = () => joined.others.mayBeUp().flatMap(({ id, role }) => (role === "observer" ? id : []));
   const knownObservers = () => current.routing?.streams.catalogue.facts.chosen.observers ?? [];
   const isOnlyCopy = (id: number): boolean =>
-    driver.group(id)?.isSoleVoter === true && observers().length + knownObservers().length === 0;
+    driver.peek(id)?.isSoleVoter === true && observers().length + knownObservers().length === 0;
   const eventLog = { logger, dataFolder: options.dataFolder, describe, isOnlyCopy };
   const watch = new ReplicationWatch({
     missedAfterMs: missedAfterHeartbeats * lanSettings.heartbeatMs,

@@ -131,8 +131,9 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
     logger,
     group: (id) => driver.core.group(id),
     isCatalogueCurrent: () => replicating.logs.isCatalogueCurrent,
-    streams: () => streams.catalogue.streams(),
-    entry: (id) => streams.catalogue.stream(id),
+    awake: () => driver.core.groups(),
+    streams: () => streams.catalogue.scan(),
+    entry: (id) => streams.catalogue.peek(id),
     dormancy: () => (driver.dormancy.isAllowed ? sweep : undefined),
     isUp: (peer) => others.member(peer)?.state === "alive",
     isDiskFull: replicating.isFull,
@@ -172,8 +173,8 @@ function startSweep(replicating: Replicating, streams: LocalStreams, routed: Clu
     streams: {
       isCurrent: () => logs.isCatalogueCurrent,
       voters: () => driver.group(metaGroup)?.voters.map(nodeOf) ?? [],
-      all: () => streams.catalogue.streams(),
-      entry: (id) => streams.catalogue.stream(id),
+      all: () => streams.catalogue.scan(),
+      entry: (id) => streams.catalogue.peek(id),
       isDeleted: (id) => streams.isDeleted(id),
     },
     peers: () => others.mayBeUp().map(({ id, role }) => ({ id, isObserver: role === "observer" })),
@@ -246,10 +247,10 @@ function isSoleVoter({ driver }: Replicating): boolean {
 /** The nodes that hold a group, in the order in which to ask them: live nodes first. */
 function holdersOf(group: number, streams: LocalStreams, { driver, membership }: Replicating): readonly NodeId[] {
   const named = streams.catalogue.nodesOf(group);
-  const voters = (driver.group(group)?.voters ?? []).map(nodeOf);
+  const voters = (driver.peek(group)?.voters ?? []).map(nodeOf);
   const members = membership.members();
   // Voters follow the placement, unless a standalone node has given the stream none, or a deletion has stopped its move.
-  const isPlaced = named.length > 0 && streams.catalogue.stream(group)?.isDeleting !== true;
+  const isPlaced = named.length > 0 && streams.catalogue.peek(group)?.isDeleting !== true;
   const others = isPlaced ? [] : members.filter(({ isSelf }) => !isSelf).map(({ id }) => id);
   const all = [...new Set([...named, ...voters, ...others])].filter((node) => node !== "");
   const up = new Set(members.filter(({ state }) => state === "alive").map(({ id }) => id));

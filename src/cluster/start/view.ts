@@ -14,6 +14,7 @@ import type { RewindConsumers } from "../common/admin-context.ts";
 import { LocalView, withDeparted } from "../local-view.ts";
 import { registerClusterMetrics } from "../monitoring/metrics.ts";
 import { metricsSource } from "../monitoring/metrics-source.ts";
+import { Census } from "../status/census.ts";
 import { PeerHealthCache } from "../status/peer-health.ts";
 import { Abdication } from "../stop/abdication.ts";
 import { recordMembers } from "./record-members.ts";
@@ -82,6 +83,9 @@ function openView(routing: Routing, rewindConsumers: RewindConsumers): LocalView
   const { cluster, health, registry, disposal } = options;
   const nodes = withDeparted(membership, streams, () => driver.core.group(metaGroup));
   const askHealthOf = (node: NodeId) => others.askHealth(node);
+  const isStarting = () => routing.readiness.isComparing;
+  const census = new Census({ driver, streams, clock: options.host.clock, isStarting });
+  disposal.defer("streams", () => census.stop());
   const view = new LocalView({
     clusterId,
     driver,
@@ -114,7 +118,8 @@ function openView(routing: Routing, rewindConsumers: RewindConsumers): LocalView
     watch,
     sweep,
     healths: new PeerHealthCache(askHealthOf, options.host.clock),
-    streamOf: (id) => streams.byId(id),
+    census,
+    streamOf: (id) => streams.resident(id),
     askDiskOf: (node) => others.ask(node, (transport) => askDisk(transport, clusterId, node)),
     caughtUp: (requester, what) => routed.caughtUp(requester, "", what),
     blockedSerialNumberOf: (node) => port.blockedSerialNumberOf(node),
@@ -125,6 +130,7 @@ function openView(routing: Routing, rewindConsumers: RewindConsumers): LocalView
     streams,
     watch,
     sweep,
+    census,
     underReplicated: () => view.underReplicated(),
     members: nodes.members,
     votersWanted: cluster.votersWanted,

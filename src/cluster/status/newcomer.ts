@@ -15,7 +15,7 @@ export interface NewcomerOptions {
   readonly isNew: boolean;
   /** The node's vote in the cluster. It is `none` for a spare node, a removed node and an observer. */
   readonly vote: () => "held" | "expected" | "none";
-  readonly catalogue: () => Pick<CatalogueView, "end" | "streams">;
+  readonly catalogue: () => Pick<CatalogueView, "end" | "size" | "placement">;
   /** Asks the cluster's leader for its `MetaLeader.placedEnd`. Never rejects. */
   readonly askPlacedEnd: () => Promise<number | undefined>;
   readonly clock: Clock;
@@ -26,6 +26,8 @@ export interface NewcomerOptions {
 const voteMaxMs = 60_000;
 /** The leader may have to ask thousands of streams for their replication factors. */
 const placementsMaxMs = 600_000;
+/** The leader places about a thousand streams a second. */
+const placementMaxMs = 5;
 
 export class Newcomer {
   readonly #options: NewcomerOptions;
@@ -63,14 +65,15 @@ export class Newcomer {
     }
     if (vote === "none" || !this.#needsPlacements || this.#hasPlacements()) return undefined;
     if (this.#placedEnd === undefined && !this.#isAsking) void this.#ask();
-    return { what: "for its share of the streams", maxMs: placementsMaxMs };
+    const maxMs = Math.max(placementsMaxMs, placementMaxMs * this.#options.catalogue().size);
+    return { what: "for its share of the streams", maxMs };
   }
 
   #hasPlacements(): boolean {
     const { node, catalogue } = this.#options;
     if (this.#placedEnd !== undefined) return catalogue().end >= this.#placedEnd;
-    for (const { nodes } of catalogue().streams()) if (!nodes.includes(node)) return false;
-    return true;
+    const { size, placement } = catalogue();
+    return (placement.loads.get(node)?.replicas ?? 0) === size;
   }
 
   async #ask(): Promise<void> {

@@ -3,12 +3,13 @@ import { describe, test } from "node:test";
 import { pino } from "pino";
 import type { Clock } from "../../host/clock.ts";
 import { type Group, openGroup, upstreamOf } from "../../raft/group.ts";
-import type { StoredStream } from "../../wire/catalogue.ts";
 import { ReadinessCheck } from "./readiness.ts";
 
 const [a, b, c] = ["a/01/0", "b/02/0", "c/03/0"];
 const leaderlessMaxMs = 5_000;
 const firstEnd = 5_000;
+
+type Entry = { id: number; name: string; nodes: readonly string[]; isDeleting: boolean };
 
 interface Replica {
   readonly self?: string;
@@ -57,15 +58,14 @@ function replica(id: number, state: Replica): Group {
   return g;
 }
 
-function stream(id: number, nodes: readonly string[] = ["a", "b", "c"]): StoredStream {
-  const creation = { name: `s${id}`, startOffset: 0, checkpoint: new Uint8Array(0) };
-  return { id, nodes, creation, createdMicros: 0, isDeleting: false };
+function stream(id: number, nodes: readonly string[] = ["a", "b", "c"]): Entry {
+  return { id, nodes, name: `s${id}`, isDeleting: false };
 }
 
 /** Node a, with its replicas by id; group 0 is the catalogue. */
 class Node {
   readonly groups = new Map<number, Group>();
-  readonly streams: StoredStream[] = [];
+  readonly streams: Entry[] = [];
   readonly logged: string[] = [];
   readonly up = new Set(["a", "b", "c"]);
   isDiskFull = false;
@@ -78,7 +78,7 @@ class Node {
   #nowMs = 0;
   readonly #timers: { readonly atMs: number; readonly work: () => void }[] = [];
 
-  constructor(groups: Readonly<Record<number, Replica>>, streams: readonly StoredStream[] = [], isObserver = false) {
+  constructor(groups: Readonly<Record<number, Replica>>, streams: readonly Entry[] = [], isObserver = false) {
     for (const [id, state] of Object.entries(groups)) this.set(Number(id), state);
     this.streams.push(...streams);
     const clock: Clock = {
@@ -100,6 +100,7 @@ class Node {
       catchUpMaxBatches: 1000,
       meta: () => this.groups.get(0),
       group: (id) => this.groups.get(id),
+      awake: () => this.groups.values(),
       streams: () => this.streams,
       entry: (id) => this.streams.find((stream) => stream.id === id),
       isUp: (node) => this.up.has(node),
@@ -139,7 +140,7 @@ describe("after its start a node is", () => {
   const cases: readonly {
     readonly name: string;
     readonly groups: Readonly<Record<number, Replica>>;
-    readonly streams?: readonly StoredStream[];
+    readonly streams?: readonly Entry[];
     readonly reason: RegExp | undefined;
   }[] = [
     { name: "not ready without a leader", groups: { 0: {} }, reason: /^the cluster has no leader: / },

@@ -12,19 +12,23 @@
 
 import type { Logger } from "pino";
 import { every } from "../../base/every.ts";
+import { firstOf } from "../../base/id-classes.ts";
+import { IdRows } from "../../base/id-rows.ts";
+import type { EntryFacts } from "../../catalogue/catalogue.ts";
 import type { Clock, Timer } from "../../host/clock.ts";
 import { metaGroup } from "../../model/stream-name.ts";
 import type { DormantSweep } from "../../placement/sweep.ts";
 import { type Group, hasUpstreamOrLeads, isMajority, isOnlyVoter, upstreamOf } from "../../raft/group.ts";
 import { type NodeId, nodeOf } from "../../raft/types.ts";
-import type { StoredStream } from "../../wire/catalogue.ts";
 import { listed } from "../common/admin-context.ts";
 import { leaderOf, likelyLeaderOf } from "../common/group-status.ts";
 import type { Newcomer } from "./newcomer.ts";
 
 interface SweepProgress extends Pick<DormantSweep, "hasSwept"> {
-  readonly queue: Pick<DormantSweep["queue"], "has" | "progressAtMs">;
+  readonly queue: Pick<DormantSweep["queue"], "has" | "progressAtMs"> & Iterable<number>;
 }
+
+type Entry = Pick<EntryFacts, "id" | "name" | "nodes" | "isDeleting">;
 
 export interface ReadinessOptions {
   readonly node: NodeId;
@@ -33,10 +37,11 @@ export interface ReadinessOptions {
   readonly newcomer: Pick<Newcomer, "check">;
   readonly meta: () => Group | undefined;
   readonly group: (id: number) => Group | undefined;
+  readonly awake: () => Iterable<Group>;
   /** Whether `streams` and `dormancy` reflect all changes from before this node started. */
   readonly isCatalogueCurrent: () => boolean;
-  readonly streams: () => Iterable<StoredStream>;
-  readonly entry: (id: number) => StoredStream | undefined;
+  readonly streams: () => Iterable<Entry>;
+  readonly entry: (id: number) => Entry | undefined;
   /** Returns undefined until groups may be dormant. */
   readonly dormancy?: () => SweepProgress | undefined;
   /** Whether a node is alive according to gossip. */
@@ -66,6 +71,8 @@ const namesMax = 3;
 /** While at least this many streams are behind, they are checked only once in `reuseMs`. */
 const reusedMinStreams = 500;
 const reuseMs = 1_000;
+/** A check visits at most this many of the streams that are behind, in rotation. */
+const visitsMax = 10_000;
 
 export class ReadinessCheck {
   /** Resolves when the node is ready for the first time since startup. */
@@ -77,13 +84,15 @@ export class ReadinessCheck {
   /** When the node last made progress in catching up. */
   #progressAtMs = 0;
   /** The highest commit index seen in each group that the node has waited for. */
-  readonly #commits = new Map<number, number>();
+  readonly #commits = new IdRows("commit");
   /** The commit index of each observed stream when the node first followed it. */
   readonly #missedEnds = new Map<number, number>();
   /** Whether the node has caught up since startup. */
   #hasCaughtUp = false;
   /** The streams in which the node has yet to catch up. Undefined until it knows its streams. */
-  #pending: readonly StoredStream[] | undefined;
+  #pending: IdRows | undefined;
+  /** Where the rotation continues. */
+  #nextId = 0;
   #recent: { readonly behind: string; readonly untilMs: number } | undefined;
   /** When the cluster lost its leader, if that has made the node unready. */
   #outageSinceMs: number | undefined;
@@ -117,10 +126,11 @@ export class ReadinessCheck {
     if (this.#recent && nowMs < this.#recent.untilMs) return this.#recent.behind;
     const behind = this.#behind(nowMs - this.#lastProgressMs(nowMs));
     if (behind !== undefined) {
-      if ((this.#pending?.length ?? 0) >= reusedMinStreams) this.#recent = { behind, untilMs: nowMs + reuseMs };
+      if ((this.#pending?.size ?? 0) >= reusedMinStreams) this.#recent = { behind, untilMs: nowMs + reuseMs };
       return behind;
     }
     this.#hasCaughtUp = true;
+    this.#pending = undefined;
     this.#commits.clear();
     this.#missedEnds.clear();
     this.#becameReady();
@@ -168,20 +178,24 @@ export class ReadinessCheck {
 
   /** A slow link or a long queue is no reason to stop waiting, as long as batches arrive or the queue moves. */
   #lastProgressMs(nowMs: number): number {
-    const { group, dormancy } = this.#options;
+    const { dormancy } = this.#options;
     if (this.isComparing) this.#progressAtMs = nowMs;
-    for (const { id } of this.#pending ?? [{ id: metaGroup }]) {
-      const commit = group(id)?.log.commit ?? 0;
-      if (commit <= (this.#commits.get(id) ?? -1)) continue;
-      this.#commits.set(id, commit);
+    for (const { group, log } of this.#awaitedGroups()) {
+      if (log.commit <= this.#commits.get(group, "commit")) continue;
+      this.#commits.set(group, "commit", log.commit);
       this.#progressAtMs = nowMs;
     }
     return Math.max(this.#progressAtMs, dormancy?.()?.queue.progressAtMs ?? 0);
   }
 
+  /** The groups that the node waits for, and that are awake. */
+  #awaitedGroups(): Group[] {
+    return [...this.#options.awake()].filter(({ group }) => this.#pending?.has(group) ?? group === metaGroup);
+  }
+
   /** Describes the logs in which the node is still behind, if any. */
   #behind(stalledMs: number): string | undefined {
-    const { meta, group, streams, newcomer, clock, dormancy, isDiskFull, isCatalogueCurrent } = this.#options;
+    const { meta, entry, newcomer, clock, dormancy, isDiskFull, isCatalogueCurrent } = this.#options;
     const isLate = stalledMs >= (isDiskFull() ? stallMaxMs : transferMaxMs);
     const cluster = meta();
     // A node that started without a leader has stored the catalogue before it has read it, and knows no stream yet.
@@ -194,17 +208,43 @@ export class ReadinessCheck {
     }
     // rule ready-after-sweep: otherwise a rolling restart could stop the next node while this one lacks records
     if (dormancy?.()?.hasSwept === false) return "the node is comparing its streams with those of the other nodes";
-    this.#pending ??= [...streams()].filter((stored) => this.#holds(stored));
-    this.#pending = this.#pending.filter(({ id }) => this.#isBehind(id, isLate));
-    if (this.#pending.length === 0) return undefined;
+    this.#pending ??= this.#firstPending();
+    const pending = this.#pending;
+    this.#dropCaughtUp(pending, isLate);
+    if (pending.size === 0) return undefined;
     // While a stream is being copied, the others may have no leader only because they are queued behind it.
-    if (stalledMs >= stallMaxMs && !this.#pending.some(({ id }) => canProgress(group(id)))) return undefined;
-    const names = this.#pending.map(({ creation }) => creation.name);
-    const which = names.length === 1 ? "the stream" : `${names.length} streams:`;
-    return `the node is catching up with ${which} ${listed(names, namesMax)}`;
+    if (stalledMs >= stallMaxMs && !this.#awaitedGroups().some(canProgress)) return undefined;
+    const names = firstOf(pending, namesMax).map((id) => entry(id)?.name ?? `with id ${id}`);
+    const which = pending.size === 1 ? "the stream" : `${pending.size} streams:`;
+    return `the node is catching up with ${which} ${listed(names, namesMax, pending.size)}`;
   }
 
-  #holds({ nodes }: StoredStream): boolean {
+  /** The streams in which the node may be behind. The sweep has found the others current. */
+  #firstPending(): IdRows {
+    const { streams, awake, dormancy, clock } = this.#options;
+    const pending = new IdRows();
+    const queue = dormancy?.()?.queue;
+    if (queue === undefined) for (const { id } of streams()) pending.add(id);
+    else {
+      for (const id of queue) pending.add(id);
+      for (const { group } of awake()) pending.add(group);
+    }
+    this.#progressAtMs = clock.monotonicMs();
+    return pending;
+  }
+
+  #dropCaughtUp(pending: IdRows, isLate: boolean): void {
+    for (let left = Math.min(pending.size, visitsMax); left > 0; left--) {
+      const id = pending.next(this.#nextId) ?? pending.next(0) ?? 0;
+      this.#nextId = id + 1;
+      if (this.#isBehind(id, isLate)) continue;
+      pending.delete(id);
+      this.#commits.delete(id);
+      this.#missedEnds.delete(id);
+    }
+  }
+
+  #holds({ nodes }: Entry): boolean {
     return this.#options.isObserver || nodes.includes(this.#options.node);
   }
 
@@ -248,13 +288,12 @@ export class ReadinessCheck {
 }
 
 /** Whether a replica has its vote. A stream with one replica also depends on its previous node until that one's is gone. */
-function hasArrived({ log, self }: Group, { nodes }: StoredStream): boolean {
+function hasArrived({ log, self }: Group, { nodes }: Entry): boolean {
   return log.committedVoters.includes(self) && (nodes.length > 1 || log.committedVoters.length === 1);
 }
 
 /** Whether a replica has a leader, or is copying from another follower. */
-function canProgress(g: Group | undefined): boolean {
-  if (g === undefined) return false;
+function canProgress(g: Group): boolean {
   const upstream = upstreamOf(g);
   return likelyLeaderOf(g) !== undefined || (upstream?.isAccepted === true && g.log.commit < upstream.initialCommit);
 }

@@ -50,7 +50,7 @@ export class StandaloneCluster implements ClusterView {
 
   async describe(namesMax: number): Promise<ClusterStatus> {
     const { id, clusterId, apiUrl, version, streams, health } = this.#node;
-    const { streams: first } = streams.list({ prefix: "", limit: namesMax });
+    const { streams: first } = streams.names({ prefix: "", limit: namesMax });
     const self: ServerStatus = {
       id,
       apiUrl,

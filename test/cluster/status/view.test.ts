@@ -8,11 +8,13 @@ import * as fs from "node:fs/promises";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { Registry } from "prom-client";
 import { present } from "../../../src/base/assert.ts";
+import { IdRows } from "../../../src/base/id-rows.ts";
 import type { MetaChange } from "../../../src/catalogue/change.ts";
 import { LocalView, type LocalViewOptions } from "../../../src/cluster/local-view.ts";
 import { registerClusterMetrics } from "../../../src/cluster/monitoring/metrics.ts";
 import { metricsSource } from "../../../src/cluster/monitoring/metrics-source.ts";
 import { ReplicationWatch } from "../../../src/cluster/monitoring/replication-watch.ts";
+import { Census } from "../../../src/cluster/status/census.ts";
 import { systemClock } from "../../../src/host/clock.ts";
 import { BatchKind } from "../../../src/model/batch.ts";
 import { TailraceError } from "../../../src/model/errors.ts";
@@ -151,10 +153,12 @@ class ViewedNode {
     const route = (asking: Requester) =>
       new LeaderRoute({ ...context, peers: { ...context.peers, self: id } }, meta, asking);
     const queue = new WakeQueue({ driver, hasWork: () => false, canWake: () => false, wake: async () => {} });
-    const sweep = { nextLeader: () => undefined, lacks: () => false, queue };
+    const sweep = { nextLeader: () => undefined, lacking: () => new IdRows(), queue };
+    const census = new Census({ driver, streams, clock: systemClock, isStarting: () => false });
     this.cluster = new LocalView({
       newerClusterNodeIds: () => [],
       sweep,
+      census,
       driver,
       streams,
       nodes,
@@ -181,6 +185,7 @@ class ViewedNode {
     const underReplicated = () => this.cluster.underReplicated();
     const facts = metricsSource({
       sweep,
+      census,
       votersWanted: 3,
       foreignSeeds: () => 0,
       driver,

@@ -153,6 +153,12 @@ export const dormancy: Mutants = {
       fails: `${sweep} > a replica on a new disk`,
     },
     {
+      broken: "the queue wakes groups however many are awake",
+      rule: "queue-bounds-awake-groups",
+      instead: "",
+      fails: `${sweep} > while many groups are awake`,
+    },
+    {
       broken: "the queue wakes groups without a majority",
       rule: "skip-without-majority",
       instead: "return true;",

@@ -186,7 +186,7 @@ const rare: readonly Mutant[] = [
   {
     broken: "a starting node hides its unloaded logs from a recovery",
     rule: "report-unloaded-logs",
-    before: "if (!state && !driver.group(id)?.isDormant) continue;",
+    before: "if (!state && !driver.peek(id)?.isDormant) continue;",
     runs,
   },
   {

@@ -1,0 +1,16 @@
+import { sleep, type Timers } from "./sleep.ts";
+
+/** A visit takes about a microsecond. */
+const sliceItems = 4_000;
+
+/**
+ * Visits all items, and lets other tasks run every few milliseconds. The first slice runs before this returns.
+ * @param visit Returns false to end the pass.
+ */
+export async function inSlices<T>(clock: Timers, items: Iterable<T>, visit: (item: T) => unknown): Promise<void> {
+  let visited = 0;
+  for (const item of items) {
+    if (visit(item) === false) return;
+    if (++visited % sliceItems === 0) await sleep(clock, 0);
+  }
+}

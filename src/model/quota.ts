@@ -29,6 +29,8 @@ export interface QuotaUsage {
 }
 
 export const quotasMax = 1_000;
+/** In one listing of the usage. */
+export const listedPrefixesMax = 1_000;
 const prefixMaxBytes = 500;
 const variables = /\{[^}]*\}/g;
 

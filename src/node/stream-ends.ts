@@ -15,7 +15,7 @@ import type { Storage } from "./storage.ts";
 
 export function watchEndsOf({ host, fault }: NodeContext, guarded: GuardedStreams, { folder }: Storage): WatchEnds {
   const { streams, routing } = guarded;
-  return ({ patterns, closePatterns }, listener) => {
+  return (watched, listener) => {
     const stopping = new AbortController();
     const report = (ends: readonly StreamEnd[]) => {
       try {
@@ -26,11 +26,10 @@ export function watchEndsOf({ host, fault }: NodeContext, guarded: GuardedStream
       }
     };
     const watchHere = async () => {
-      const closes = { patterns: closePatterns, clock: host.clock };
-      for await (const ends of localEnds({ folder, streams }, patterns, stopping.signal, closes)) report(ends);
+      for await (const ends of localEnds({ folder, streams }, watched, host.clock, stopping.signal)) report(ends);
     };
     watchHere().catch(fault.raise);
-    const stopOthers = routing && watchOthers(routing, { patterns, closePatterns }, report);
+    const stopOthers = routing && watchOthers(routing, watched, report);
     return () => {
       stopping.abort();
       stopOthers?.();

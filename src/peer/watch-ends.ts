@@ -21,9 +21,8 @@ export function endsService(
   clock: Clock,
 ): Pick<ServiceImpl<typeof PeerService>, "watchEnds"> {
   return {
-    async *watchEnds({ clusterId, patterns, closePatterns }, { signal }) {
-      const closes = { patterns: closePatterns, clock };
-      for await (const ends of localEnds(inCluster(own(clusterId)), patterns, signal, closes)) {
+    async *watchEnds({ clusterId, ...watched }, { signal }) {
+      for await (const ends of localEnds(inCluster(own(clusterId)), watched, clock, signal)) {
         yield {
           ends: ends.map(({ streamId, name, endOffset, appendTimeMicros, closeReason }) => ({
             streamId: fromPosition(streamId),

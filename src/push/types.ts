@@ -7,7 +7,7 @@ import type { ConsumedStream } from "../consumer/group-reads.ts";
 import type { ConsumerGroups } from "../consumer/groups.ts";
 import type { Clock } from "../host/clock.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
-import type { StreamEnd } from "../stream/stream-ends.ts";
+import type { StreamEnd, Watched } from "../stream/stream-ends.ts";
 import type { Stream, Streams } from "../stream/types.ts";
 import type { UseFeature } from "../wire/features.ts";
 import type { PushMemory } from "./memory.ts";
@@ -74,10 +74,7 @@ export type { StreamEnd };
  * Reports the ends of all streams of the cluster that the patterns cover, then each change, until the returned function
  * is called. Reports may repeat, or be lower than earlier ones. The latest end is always reported, whichever nodes fail.
  */
-export type WatchEnds = (
-  watched: { readonly patterns: readonly string[]; readonly closePatterns: readonly string[] },
-  listener: (ends: readonly StreamEnd[]) => void,
-) => () => void;
+export type WatchEnds = (watched: Watched, listener: (ends: readonly StreamEnd[]) => void) => () => void;
 
 /** The dependencies of a sender, for one term of the leader of `_consumers`. */
 export interface SenderContext {

@@ -31,7 +31,6 @@ import type {
   StreamPage,
   Streams,
 } from "../stream/types.ts";
-import type { StoredStream } from "../wire/catalogue.ts";
 import { PeerService } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { StreamService } from "../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
@@ -323,7 +322,7 @@ export class ClusterStreams implements Streams<ServedStream> {
     return this.get(consumersName, undefined, requester);
   }
 
-  entries(): Iterable<StoredStream> {
+  entries(): ReturnType<Streams["entries"]> {
     return this.#local.entries();
   }
 

@@ -9,7 +9,7 @@
  * @module
  */
 
-import type { CatalogueEvent, CatalogueView } from "../catalogue/catalogue.ts";
+import type { CatalogueEvent, CatalogueView, EntryFacts } from "../catalogue/catalogue.ts";
 import type { Clock } from "../host/clock.ts";
 import type { Limits } from "../model/limits.ts";
 import { checkNoSecret, checkStreamName, consumersName, isSystemName } from "../model/stream-name.ts";
@@ -172,7 +172,9 @@ export class LocalStreams implements Streams<LocalStream> {
     this.#logs = new LocalLogs({ logs, meta, clock, failed, logOf: (id) => this.byId(id)?.log });
     const streams = () => this.#byName.values();
     const defaultsOf = (name: string) => this.#settingsOf(name, {});
-    this.quotas = new Quotas({ clock, time, streams, defaultsOf, catalogue: () => meta.catalogue });
+    const { residentMax } = thresholds;
+    const peek = (id: number) => this.peek(id);
+    this.quotas = new Quotas({ clock, time, peek, residentMax, defaultsOf, catalogue: () => meta.catalogue });
     const { acceptsCalls = () => true, warn = () => {}, lastActiveMicros = 0 } = options;
     const isServing = () => acceptsCalls() && (cluster?.isLed() ?? true);
     this.outages = new Outages({ meta, clock, time, isServing, lastActiveMicros, cluster, warn, failed });
@@ -301,6 +303,7 @@ export class LocalStreams implements Streams<LocalStream> {
     const { commit, storage, status } = replica;
     return {
       commit,
+      baseOffset: storage.base.offset,
       storedBytes: storage.storedBytes,
       appendTimeMicros: storage.durableEnd.appendTimeMicros,
       leadingTerm: status.leadingTerm,
@@ -490,8 +493,8 @@ export class LocalStreams implements Streams<LocalStream> {
     return this.#system(consumersName, consumerSettings);
   }
 
-  entries(): Iterable<StoredStream> {
-    return this.#meta.catalogue.streams();
+  entries(): Iterable<EntryFacts> {
+    return this.#meta.catalogue.scan();
   }
 
   isDeleted(id: number): boolean {
@@ -545,7 +548,6 @@ export class LocalStreams implements Streams<LocalStream> {
     // A new stream's log exists if the node restarted before it knew that the creation was committed.
     stream.log.open();
     if (stream.log.replica === undefined) this.#timeWriter(stream.log);
-    this.quotas.added(stream.log);
     this.#logs.check(stream.log);
     return stream;
   }
@@ -628,6 +630,7 @@ export class LocalStreams implements Streams<LocalStream> {
     switch (kind) {
       case "created": {
         const stream = this.#add(stored);
+        this.quotas.added(stored.id, name);
         this.stamps.changed(name);
         const isRecorded = this.catalogue.facts.uptime !== undefined;
         if (!isRecorded && !stream.log.isSystem && stream.log.createdSettings.retentionAgeS > 0) this.outages.need();
@@ -649,7 +652,7 @@ export class LocalStreams implements Streams<LocalStream> {
         if (stream?.id !== stored.id) return;
         this.#byName.delete(name);
         this.stamps.changed(name);
-        this.quotas.removed(stored.id);
+        this.quotas.removed(stored.id, name);
         if (!stream.log.isDraft) this.#names.delete(name);
         // The stream is deleted even if its log can't be removed now.
         const removal = succeeds(stream.log.end())

@@ -11,7 +11,7 @@ async function scene(t: TestContext, patterns: readonly string[], folder = new M
   const streams = await streamsOf(folder, { limits: { streamCreationsMaxPerS: 0 } });
   t.after(() => streams.stop());
   const stopping = new AbortController();
-  const reports = localEnds({ folder, streams }, patterns, stopping.signal);
+  const reports = localEnds({ folder, streams }, { patterns, closePatterns: [] }, new ManualClock(0), stopping.signal);
   return {
     folder,
     streams,
@@ -83,10 +83,10 @@ test("after a restart, closes are loaded newest first, and an append doesn't wai
     await (await before.streams.getForAppend(`s/${i}`)).append(new Uint8Array(), { close: "done" });
   }
   const { folder, streams, stopping } = await scene(t, [], before.folder.reopen());
-  const closes = { patterns: ["s/*"], clock: new ManualClock(0) };
+  const closes = { patterns: ["s/*"], closePatterns: ["s/*"] };
   const names: string[] = [];
   const watch = async () => {
-    for await (const ends of localEnds({ folder, streams }, ["s/*"], stopping.signal, closes)) {
+    for await (const ends of localEnds({ folder, streams }, closes, new ManualClock(0), stopping.signal)) {
       if (names.push(...ends.map(({ name }) => name)) === 100) return;
     }
   };
@@ -94,5 +94,5 @@ test("after a restart, closes are loaded newest first, and an append doesn't wai
   await streams.get("live").ready();
   assert.ok(names.length < 50, `${names.length} logs were loaded first`);
   await watching;
-  assert.deepEqual([names[0], new Set(names).size], ["s/99", 100]);
+  assert.deepEqual([names.slice(0, 2).sort(), new Set(names).size], [["s/98", "s/99"], 100]);
 });

@@ -5,6 +5,8 @@
  * @module
  */
 
+import { IdRows } from "../base/id-rows.ts";
+import { sleep } from "../base/sleep.ts";
 import { Waker } from "../base/waker.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 import type { DataFolder } from "../log/state/types.ts";
@@ -23,114 +25,125 @@ export interface StreamEnd {
   readonly closeReason?: CloseReason;
 }
 
-export interface WatchedCloses {
-  /** A subset of the watch's patterns. */
+export interface Watched {
   readonly patterns: readonly string[];
-  readonly clock: Clock;
+  /** The patterns whose closes are reported too. */
+  readonly closePatterns: readonly string[];
 }
 
 export interface EndsSource {
-  readonly folder: Pick<DataFolder, "groups" | "log" | "onCommit">;
-  readonly streams: Pick<LocalStreams, "byId" | "onChange">;
+  readonly folder: Pick<DataFolder, "onCommit">;
+  readonly streams: Pick<LocalStreams, "catalogue" | "peek" | "byId" | "onChange">;
 }
 
 /** A report with this many of the longest names has about 300 KB. */
 const endsPerReportMax = 1_000;
+/** A long pass lets other work run after this many streams, and from then on after each report. */
+const visitsAtOnceMax = 10_000;
 /** Appends wait for the same few load slots, so a watch must not fill their queue. */
 const loadsMax = 2;
 const loadRetryMs = 5_000;
 
 /**
- * Yields the ends of all streams that the patterns cover, then those that change, until `signal` is aborted. A slow
- * reader skips to the latest ends, so at most one entry waits for each stream.
+ * Yields the ends of all streams that the patterns cover, and those that change, until `signal` is aborted. A slow
+ * reader skips to the latest ends, so at most one id waits for each stream.
  */
 export async function* localEnds(
-  source: EndsSource,
-  patterns: readonly string[],
+  { folder, streams }: EndsSource,
+  { patterns, closePatterns }: Watched,
+  clock: Clock,
   signal: AbortSignal,
-  closes?: WatchedCloses,
 ): AsyncGenerator<readonly StreamEnd[]> {
-  const covered = new PatternSet(patterns);
-  const changed = new Set(source.folder.groups());
+  const [covered, closing] = [new PatternSet(patterns), new PatternSet(closePatterns)];
+  const changed = new IdRows();
   const waker = new Waker();
   const mark = (id: number) => {
     changed.add(id);
     waker.wake();
   };
-  const finder = closes && new CloseFinder(source, closes, mark);
-  const stopCommits = source.folder.onCommit(mark);
-  const stopChanges = source.streams.onChange((events) => {
+  const loader = new CloseLoader(streams, clock, mark);
+  const stopCommits = folder.onCommit(mark);
+  const stopChanges = streams.onChange((events) => {
     for (const { kind, stream } of events) {
       // A fork has its records before it is created.
       if (kind === "created") mark(stream.id);
       else if (kind === "deleted") changed.delete(stream.id);
     }
   });
+  const endOf = (streamId: number): StreamEnd | undefined => {
+    const entry = streams.catalogue.peek(streamId);
+    if (entry === undefined || entry.fork?.isDraft) return undefined;
+    const { name } = entry;
+    const copy = covered.covering(name).length > 0 ? streams.peek(streamId) : undefined;
+    if (copy === undefined) return undefined;
+    const close = closing.covering(name).length > 0 ? copy.close : "open";
+    if (close === "unknown") loader.add(streamId);
+    const end = { streamId, name, endOffset: copy.commit.offset, appendTimeMicros: copy.appendTimeMicros };
+    if (close !== "open" && close !== "unknown") return { ...end, closeReason: close };
+    return end.endOffset > (streams.catalogue.stream(streamId)?.creation.startOffset ?? 0) ? end : undefined;
+  };
   signal.addEventListener("abort", waker.wake);
   try {
+    let pass: Iterator<{ readonly id: number }, undefined> | undefined = streams.catalogue.scan()[Symbol.iterator]();
+    let [visits, nextId] = [0, 0];
     while (!signal.aborted) {
       const ends: StreamEnd[] = [];
-      for (const id of changed) {
-        changed.delete(id);
-        const end = endOf(id, source, covered, finder?.closeOf(id));
-        if (end !== undefined && ends.push(end) === endsPerReportMax) break;
+      const visitsEnd = visits + visitsAtOnceMax;
+      for (; (pass || changed.size > 0) && ends.length < endsPerReportMax && visits < visitsEnd; visits++) {
+        // The changes alternate with the pass, so that busy streams don't wait for a million idle ones.
+        let id: number | undefined;
+        if (pass && (changed.size === 0 || visits % 2 === 0)) {
+          id = pass.next().value?.id;
+          if (id === undefined) pass = undefined;
+        } else {
+          id = changed.next(nextId) ?? changed.next(0);
+          nextId = (id ?? 0) + 1;
+        }
+        if (id !== undefined) changed.delete(id);
+        const end = id === undefined ? undefined : endOf(id);
+        if (end !== undefined) ends.push(end);
       }
+      loader.start();
+      const isDone = pass === undefined && changed.size === 0;
+      if (isDone) [visits, nextId] = [0, 0];
       if (ends.length > 0) yield ends;
-      else await waker.sleep();
+      else if (isDone) await waker.sleep();
+      if (visits >= visitsAtOnceMax) await sleep(clock, 0);
     }
   } finally {
-    finder?.stop();
+    loader.stop();
     stopCommits();
     stopChanges();
     signal.removeEventListener("abort", waker.wake);
   }
 }
 
-/** Only a loaded log knows its close. The newest logs are loaded first, because their closes are most likely unsent. */
-class CloseFinder {
+/** Only a log that has been loaded knows its close. The newest are loaded first: their closes are most likely unsent. */
+class CloseLoader {
   readonly #streams: EndsSource["streams"];
-  readonly #patterns: PatternSet;
   readonly #clock: Clock;
   readonly #checkAgain: (id: number) => void;
   /** The logs that are queued, are being loaded, or wait for another attempt. */
-  readonly #pending = new Map<number, Timer | undefined>();
+  readonly #pending = new IdRows();
   /** The last one is loaded next. */
-  readonly #waiting: number[];
+  readonly #waiting: number[] = [];
+  #failed: { readonly ids: number[]; readonly timer: Timer } | undefined;
   #loads = 0;
   #isStopped = false;
 
-  constructor({ folder, streams }: EndsSource, { patterns, clock }: WatchedCloses, checkAgain: (id: number) => void) {
+  constructor(streams: EndsSource["streams"], clock: Clock, checkAgain: (id: number) => void) {
     this.#streams = streams;
-    this.#patterns = new PatternSet(patterns);
     this.#clock = clock;
     this.#checkAgain = checkAgain;
-    this.#waiting = [...folder.groups()].filter((id) => this.#watched(id)?.isLoaded === false).sort((a, b) => a - b);
-    for (const id of this.#waiting) this.#pending.set(id, undefined);
-    this.#startLoads();
   }
 
-  /** Undefined for a log that is not loaded. It is checked again after its load. */
-  closeOf(id: number): CloseReason | undefined {
-    const log = this.#watched(id);
-    if (log?.isLoaded === false && !this.#pending.has(id)) {
-      this.#pending.set(id, undefined);
-      this.#waiting.push(id);
-      this.#startLoads();
-    }
-    return log?.closeReason;
+  /** The stream is checked again after its load. */
+  add(id: number): void {
+    if (!this.#pending.has(id)) this.#waiting.push(id);
+    this.#pending.add(id);
   }
 
-  stop(): void {
-    this.#isStopped = true;
-    for (const timer of this.#pending.values()) timer?.cancel();
-  }
-
-  #watched(id: number) {
-    const log = this.#streams.byId(id)?.log;
-    return log && this.#patterns.covering(log.name).length > 0 && log.replica ? log : undefined;
-  }
-
-  #startLoads(): void {
+  start(): void {
     while (this.#loads < loadsMax && !this.#isStopped) {
       const id = this.#waiting.pop();
       if (id === undefined) return;
@@ -138,41 +151,33 @@ class CloseFinder {
     }
   }
 
+  stop(): void {
+    this.#isStopped = true;
+    this.#failed?.timer.cancel();
+  }
+
   /** Never rejects. */
   async #load(id: number): Promise<void> {
-    const finish = () => {
-      this.#pending.delete(id);
-      this.#checkAgain(id);
-    };
+    const load = async () => await this.#streams.byId(id)?.ready();
     this.#loads++;
-    try {
-      await this.#watched(id)?.replica?.ready();
-      finish();
-    } catch {
-      if (!this.#isStopped) this.#pending.set(id, this.#clock.after(loadRetryMs, finish));
-    }
+    await load().catch(() => {});
     this.#loads--;
-    this.#startLoads();
+    if (this.#isStopped) return;
+    if (this.#streams.peek(id)?.close !== "unknown") this.#finish(id);
+    else {
+      this.#failed ??= { ids: [], timer: this.#clock.after(loadRetryMs, () => this.#retry()) };
+      this.#failed.ids.push(id);
+    }
+    this.start();
   }
-}
 
-function endOf(
-  streamId: number,
-  { folder, streams }: EndsSource,
-  covered: PatternSet,
-  closeReason: CloseReason | undefined,
-): StreamEnd | undefined {
-  const stream = streams.byId(streamId)?.log;
-  const log = folder.log(streamId);
-  if (stream === undefined || log === undefined || stream.isDraft) return undefined;
-  const { name, startOffset } = stream.stored.creation;
-  const endOffset = log.commit.offset;
-  if ((endOffset <= startOffset && closeReason === undefined) || covered.covering(name).length === 0) return undefined;
-  return {
-    streamId,
-    name,
-    endOffset,
-    appendTimeMicros: log.durableEnd.appendTimeMicros,
-    ...(closeReason && { closeReason }),
-  };
+  #retry(): void {
+    for (const id of this.#failed?.ids ?? []) this.#finish(id);
+    this.#failed = undefined;
+  }
+
+  #finish(id: number): void {
+    this.#pending.delete(id);
+    this.#checkAgain(id);
+  }
 }

@@ -7,7 +7,7 @@
  * @module
  */
 
-import type { CatalogueEvent } from "../catalogue/catalogue.ts";
+import type { CatalogueEvent, EntryFacts } from "../catalogue/catalogue.ts";
 import type { ArchiveList, ArchivePage, EvictedEnd, Gap } from "../model/archive-list.ts";
 import type { ProducerPosition, StoredBatch } from "../model/batch.ts";
 import type { Branch } from "../model/branch.ts";
@@ -17,7 +17,6 @@ import type { NewSnapshot, Snapshot, SnapshotPointer } from "../model/snapshot.t
 import type { PrefixDefaults, StreamSettings, VersionedSettings } from "../model/stream-settings.ts";
 import type { Span, WriteTrace } from "../model/trace.ts";
 import type { SegmentSize } from "../replica/types.ts";
-import type { StoredStream } from "../wire/catalogue.ts";
 import type { StateChange } from "../wire/control-kinds.ts";
 import type { Quotas } from "./quotas/quotas.ts";
 import type { Stamps } from "./stamps.ts";
@@ -401,7 +400,7 @@ export interface Streams<S = Stream> {
   readonly defaults: PrefixDefaults;
   /** The names of the streams whose retention is paused, by id. */
   readonly paused: ReadonlyMap<number, string>;
-  readonly quotas: Pick<Quotas, "all" | "refresh" | "usageOf" | "largest" | "boundsOf" | "rejectionOfFirst">;
+  readonly quotas: Pick<Quotas, "all" | "refresh" | "usageOf" | "summed" | "largest" | "boundsOf" | "rejectionOfFirst">;
   /**
    * Resolves once this node knows all creations and deletions that any node acknowledged before the call.
    * @param name The stream that is looked up, for errors.
@@ -436,7 +435,7 @@ export interface Streams<S = Stream> {
   /** The stream with the consumers' cursors. It is created if it doesn't exist. */
   cursors(requester?: Requester): Promise<S>;
   /** The entries of this node's catalogue. */
-  entries(): Iterable<StoredStream>;
+  entries(): Iterable<EntryFacts>;
   /** Whether this node knows that a stream was deleted. */
   isDeleted(id: number): boolean;
   /** Resolves with the stream's id. */
@@ -496,6 +495,8 @@ export type ClusterContact = "good" | "cut_off" | "peer_silent";
 export interface CopyFacts {
   /** The end of the committed batches. It may be too low until the stream has a leader. */
   readonly commit: { readonly index: number; readonly offset: number };
+  /** The first offset in the files. */
+  readonly baseOffset: number;
   readonly storedBytes: number;
   /** Of the last durable batch. */
   readonly appendTimeMicros: number;

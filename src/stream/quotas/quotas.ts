@@ -7,26 +7,26 @@
  * @module
  */
 
-import { countBelow } from "../../base/binary-search.ts";
 import { every } from "../../base/every.ts";
+import { shared } from "../../base/shared-run.ts";
 import { counted } from "../../base/units.ts";
 import type { CatalogueView } from "../../catalogue/catalogue.ts";
-import type { Clock } from "../../host/clock.ts";
 import { batchHeaderBytes } from "../../model/batch.ts";
 import type { ChangeCursor } from "../../model/change-cursor.ts";
 import { TailraceError } from "../../model/errors.ts";
-import { isPerStream, type Quota, type QuotaUsage, quotaPattern } from "../../model/quota.ts";
+import { isPerStream, listedPrefixesMax, type Quota, type QuotaUsage, quotaPattern } from "../../model/quota.ts";
 import { quotaLimits } from "../../model/quota-limits.ts";
 import type { StreamSettings } from "../../model/stream-settings.ts";
 import { QuotaBounds } from "./bounds.ts";
-import { type Account, type Entry, Ledger, type QuotaLog, type SizePage } from "./ledger.ts";
+import { type Account, type Entry, Ledger, type LedgerOptions, type SizePage } from "./ledger.ts";
 import { type SizePeers, SizePoll } from "./size-poll.ts";
 
-export interface QuotasOptions {
-  readonly clock: Clock;
+export interface QuotasOptions extends LedgerOptions {
   readonly time: { now(): { readonly latestMicros: number } | undefined };
-  readonly catalogue: () => { readonly end: number; readonly facts: Pick<CatalogueView["facts"], "quotas"> };
-  readonly streams: () => Iterable<{ readonly log: QuotaLog }>;
+  readonly catalogue: () => ReturnType<LedgerOptions["catalogue"]> & {
+    readonly size: number;
+    readonly facts: Pick<CatalogueView["facts"], "quotas">;
+  };
   readonly defaultsOf: (name: string) => StreamSettings;
 }
 
@@ -44,16 +44,21 @@ type Verdict =
   | { readonly kind: "rejected"; readonly error: TailraceError }
   /** This node must first ask the others for their sizes. */
   | { readonly kind: "needs_poll" }
+  /** An account is still being summed. */
+  | { readonly kind: "needs_sum"; readonly done: Promise<void> | undefined }
   /** The write fits only if a pending write of the account stores nothing, as a duplicate or a conflict does. */
   | { readonly kind: "needs_release"; readonly account: Account };
 
 const fits: Verdict = { kind: "fits" };
 const needsPoll: Verdict = { kind: "needs_poll" };
 const pollEveryMs = 1_000;
+/** A ranking visits every stream. Among more streams than this, it is reused for a while. */
+const freshRankingStreamsMax = 200_000;
+const rankingReuseMs = 60_000;
 
 export class Quotas {
   readonly #options: QuotasOptions;
-  readonly #ledger = new Ledger();
+  readonly #ledger: Ledger;
   readonly #poll: SizePoll;
   readonly #startedMicros: number;
   /** By stream id, in the order of their arrival. The limits on calls and request bodies bound them. */
@@ -61,10 +66,13 @@ export class Quotas {
   /** Called when the next pending write of an account ends. */
   readonly #releases = new Map<Account, (() => void)[]>();
   #all: readonly Quota[] = [];
+  #ranking: { readonly atMs: number; readonly ranks: ReturnType<Ledger["rank"]> } | undefined;
+  readonly #rank = shared(() => this.#ledger.rank(listedPrefixesMax));
 
   constructor(options: QuotasOptions) {
     this.#options = options;
-    this.#poll = new SizePoll(this.#ledger, () => options.catalogue().end);
+    this.#ledger = new Ledger(options);
+    this.#poll = new SizePoll(this.#ledger);
     this.#startedMicros = options.clock.nowMicros();
   }
 
@@ -93,62 +101,68 @@ export class Quotas {
   /** Must follow the calls of `added` and `removed` for a change of the catalogue. */
   catalogueChanged(): void {
     const { quotas } = this.#options.catalogue().facts;
-    if (quotas !== this.#all) this.#ledger.setQuotas(quotas, this.#options.streams());
+    if (quotas === this.#all) return;
     this.#all = quotas;
-    this.#poll.catalogueChanged();
+    this.#ranking = undefined;
+    this.#ledger.setQuotas(quotas);
   }
 
-  added(log: QuotaLog): void {
-    this.#ledger.add(log);
+  /** Only for a creation, and not for the streams that exist at the start. */
+  added(id: number, name: string): void {
+    this.#ledger.added(id, name);
   }
 
-  removed(id: number): void {
-    this.#ledger.remove(id);
+  removed(id: number, name: string): void {
+    this.#ledger.removed(id, name);
   }
 
   /** Called when the size of a local log may have changed. */
   resized(id: number): void {
-    const entry = this.#ledger.entry(id);
-    if (entry !== undefined) this.#ledger.measure(entry);
+    this.#ledger.resized(id);
   }
 
+  /** The usage of each quota that applies to a name. It may be too low until `summed` has resolved. */
   usageOf(name: string): QuotaUsage[] {
-    return this.#ledger.usageOf(name);
+    return this.#ledger.accountsOf(name).map(usageIn);
+  }
+
+  /** Waits for the first sums of a name's large accounts. */
+  async summed(name: string): Promise<void> {
+    await Promise.all(this.#ledger.accountsOf(name).map(({ sum }) => sum?.done));
   }
 
   /** The prefixes with the most bytes, and the number of all that have streams. @param quota Default: all. */
-  largest(count: number, quota?: string): { usage: QuotaUsage[]; total: number } {
-    const usage: QuotaUsage[] = [];
-    let total = 0;
-    for (const book of this.#ledger.books) {
-      if (quota !== undefined && quota !== book.quota.prefix) continue;
-      total += book.accounts.size;
-      for (const { prefix, streams, bytes } of book.accounts.values()) {
-        if (bytes <= (usage[count - 1]?.bytes ?? -1)) continue;
-        const rank = countBelow(usage.length, (at) => (usage[at]?.bytes ?? 0) >= bytes);
-        usage.splice(rank, 0, { quota: book.quota, prefix, streams, bytes });
-        if (usage.length > count) usage.pop();
-      }
-    }
-    return { usage, total };
+  async largest(count: number, quota?: string): Promise<{ usage: QuotaUsage[]; total: number }> {
+    const nowMs = this.#options.clock.monotonicMs();
+    const reuseMs = this.#options.catalogue().size > freshRankingStreamsMax ? rankingReuseMs : 0;
+    if (this.#ranking === undefined || nowMs >= this.#ranking.atMs + reuseMs)
+      this.#ranking = { atMs: nowMs, ranks: this.#rank() };
+    const ranks = await this.#ranking.ranks;
+    const asked = (quota === undefined ? this.#all.map(({ prefix }) => prefix) : [quota]).flatMap(
+      (prefix) => ranks.get(prefix) ?? [],
+    );
+    const usage = asked.flatMap((rank) => rank.usage.slice(0, count)).sort((a, b) => b.bytes - a.bytes);
+    return { usage: usage.slice(0, count), total: asked.reduce((sum, { total }) => sum + total, 0) };
   }
 
   boundsOf(name: string): QuotaBounds {
-    const quotas = this.usageOf(name).map(({ quota }) => quota);
+    const quotas = this.#ledger.quotasOf(name);
     const defaults = quotas.length > 0 ? this.#options.defaultsOf(name) : undefined;
     return new QuotaBounds(quotas, this.#options.time.now()?.latestMicros, defaults);
   }
 
   /**
    * @param pending The number of other creations under a prefix that may still be committed.
-   * @throws {TailraceError} `limit`
+   * @throws {TailraceError} `limit`, or `not_ready` while a large account is being summed.
    */
   checkCreation(name: string, pending: (prefix: string) => number): void {
-    for (const usage of this.usageOf(name)) {
+    for (const account of this.#ledger.accountsOf(name)) {
+      const usage = usageIn(account);
       const { maxStreams, maxBytes } = usage.quota;
       if (maxStreams > 0 && usage.streams + pending(usage.prefix) >= maxStreams)
         throw overQuota("create", name, usage, "maxStreams");
       if (maxBytes > 0 && usage.bytes >= maxBytes) throw overQuota("create", name, usage, "maxBytes");
+      if (account.sum && (maxStreams > 0 || maxBytes > 0)) throw stillCounting(name, usage);
     }
   }
 
@@ -185,7 +199,7 @@ export class Quotas {
     // A rejection waits for a round too, because another node may have freed space.
     return new Promise((resolve) => {
       const start = (rejection?: TailraceError) =>
-        resolve(rejection ? write(rejection) : this.#run(entry, bytes, write));
+        resolve(rejection ? write(rejection) : this.#run(this.#ledger.entry(id), bytes, write));
       if (waiting) waiting.push({ bytes, start });
       else void this.#drain(id, [{ bytes, start }]);
     });
@@ -198,9 +212,9 @@ export class Quotas {
       for (let next = waiting[0]; next !== undefined; next = waiting[0]) {
         const verdict = this.#verdict(this.#ledger.entry(id), next.bytes);
         if (verdict.kind === "needs_poll") break;
-        if (verdict.kind === "needs_release") {
-          await this.#nextRelease(verdict.account);
-        } else {
+        if (verdict.kind === "needs_release") await this.#nextRelease(verdict.account);
+        else if (verdict.kind === "needs_sum") await verdict.done;
+        else {
           waiting.shift();
           next.start(verdict.kind === "rejected" ? verdict.error : undefined);
         }
@@ -221,9 +235,10 @@ export class Quotas {
     for (const account of entry.accounts) {
       const { quota, isComplete } = account.book;
       if (quota.maxBytes === 0) continue;
+      if (account.sum) return { kind: "needs_sum", done: account.sum.done };
       const excessBytes = account.bytes + bytes - quota.maxBytes;
       if (excessBytes > account.pendingBytes) {
-        const error = overQuota("write to", entry.log.name, { quota, prefix: account.prefix }, "maxBytes");
+        const error = overQuota("write to", entry.name, { quota, prefix: account.prefix }, "maxBytes");
         return { kind: "rejected", error };
       }
       if (excessBytes > 0) verdict = { kind: "needs_release", account };
@@ -253,6 +268,16 @@ export class Quotas {
     writing.then(release, release);
     return writing;
   }
+}
+
+function usageIn({ book, prefix, streams, bytes }: Account): QuotaUsage {
+  return { quota: book.quota, prefix, streams, bytes };
+}
+
+function stillCounting(stream: string, { quota, prefix }: QuotaUsage): TailraceError {
+  const why = `the node is still counting the streams in "${quotaPattern(quota, prefix)}" for their quota`;
+  const words = { what: `Cannot create stream "${stream}"`, why, todo: "Try again" };
+  return new TailraceError("not_ready", words, { stream, retryAfterMs: 200, fate: "nothing_written" });
 }
 
 /** It doesn't quote the usage, which may include streams that the caller can't view. */

@@ -5,7 +5,7 @@
 
 import { shared } from "../../base/shared-run.ts";
 import type { ChangeCursor } from "../../model/change-cursor.ts";
-import type { Account, Ledger, SizePage, SizeReport } from "./ledger.ts";
+import type { Account, Ledger, SizePage } from "./ledger.ts";
 
 export interface SizePeers {
   /** The other voters that may be up. Observers admit no appends. */
@@ -15,8 +15,11 @@ export interface SizePeers {
 }
 
 const beginning = { startedMicros: 0, change: 0 };
-/** Enough for all streams. A round must end even if sizes change faster than they are read. */
-const pagesPerRoundMax = 128;
+/**
+ * Enough for 250,000 streams. Appends wait for a round, so it must end soon, even if sizes change faster than they are
+ * read. Further streams count with this node's copy until a later round has read their sizes.
+ */
+const pagesPerRoundMax = 64;
 const shareOfQuota = 0.02;
 export const shareMinBytes = 64 << 10;
 
@@ -24,31 +27,28 @@ export class SizePoll {
   /** Undefined on a standalone node. */
   peers: SizePeers | undefined;
   readonly #ledger: Ledger;
-  readonly #catalogueEnd: () => number;
   #cursors = new Map<string, ChangeCursor>();
   /** The nodes whose last request failed. Rounds ask them, but don't wait for them. */
   readonly #failed = new Set<string>();
   readonly #reading = new Set<string>();
-  /** Reports on streams whose creation this node hasn't applied yet, by node and id. */
-  readonly #early = new Map<string, { readonly node: string; readonly size: SizeReport }>();
   /** Bytes admitted since the latest round began, and between the round before and the one that is running. */
-  #spent = new Map<Account, number>();
-  #spentBefore = new Map<Account, number>();
+  #spent = new Map<string, number>();
+  #spentBefore = new Map<string, number>();
 
-  constructor(ledger: Ledger, catalogueEnd: () => number) {
+  constructor(ledger: Ledger) {
     this.#ledger = ledger;
-    this.#catalogueEnd = catalogueEnd;
   }
 
   /** Whether this node has admitted less than its share since its last complete round began. */
   hasShare(account: Account): boolean {
-    return (this.#spent.get(account) ?? 0) + (this.#spentBefore.get(account) ?? 0) < shareOf(account);
+    const { key } = account;
+    return (this.#spent.get(key) ?? 0) + (this.#spentBefore.get(key) ?? 0) < shareOf(account);
   }
 
   spend(account: Account, bytes: number): void {
     if (this.peers === undefined || account.book.quota.maxBytes === 0) return;
-    const spent = (this.#spent.get(account) ?? 0) + bytes;
-    this.#spent.set(account, spent);
+    const spent = (this.#spent.get(account.key) ?? 0) + bytes;
+    this.#spent.set(account.key, spent);
     // Appends use the other half while the round runs.
     if (spent >= shareOf(account) / 2) void this.refresh();
   }
@@ -56,19 +56,11 @@ export class SizePoll {
   /** Resolves after a round that begins after this call. */
   readonly refresh: () => Promise<void> = shared(() => this.#round());
 
-  catalogueChanged(): void {
-    for (const [key, { node, size }] of this.#early) {
-      if (size.id >= this.#catalogueEnd()) continue;
-      this.#early.delete(key);
-      this.#ledger.reported(node, size);
-    }
-  }
-
   async #round(): Promise<void> {
     const { peers } = this;
     if (peers === undefined) return;
     const incomplete = this.#ledger.books.filter(({ isComplete }) => !isComplete);
-    // Earlier reports on the streams of a new quota were dropped.
+    // Without a quota, the ledger has ignored the reports.
     if (incomplete.length > 0) this.#cursors = new Map();
     this.#spentBefore = this.#spent;
     this.#spent = new Map();
@@ -98,10 +90,7 @@ export class SizePoll {
       const page = await peers.ask(node, cursors.get(node) ?? beginning);
       if (page === undefined) return false;
       const { sizes, hasMore, ...cursor } = page;
-      for (const size of sizes) {
-        if (size.id < this.#catalogueEnd()) this.#ledger.reported(node, size);
-        else this.#early.set(`${node} ${size.id}`, { node, size });
-      }
+      for (const size of sizes) this.#ledger.reported(node, size);
       cursors.set(node, cursor);
       if (!hasMore) break;
     }

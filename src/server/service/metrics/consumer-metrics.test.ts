@@ -8,16 +8,20 @@ test("a group's lag counts its open, skipped and unread records, and users share
     replica: { status: { leadership: { kind: "here" } } },
     isLoaded: true,
     logStart: 0,
-    highWatermark: 1_000,
   };
   const progress = { nextOffset: 900, open: [{}], backlogs: [{ count: 20 }], delayed: 0 };
   const group = { streamId: 1, stream: "orders", name: "mail", ...progress };
   const ofUsers = [0, 500].map((nextOffset) => ({ ...group, stream: `u/${nextOffset}/s`, nextOffset }));
-  const catalogue = { facts: { quotas: [{ prefix: "u/{sub}/" }] } };
+  const catalogue = { peek: () => ({}), facts: { quotas: [{ prefix: "u/{sub}/" }] } };
   const sources = {
     cursors: { list: async () => ({ items: [] }) },
     groups: { list: async () => ({ items: [group, ...ofUsers] }) },
-    local: { catalogue, list: () => ({ streams: [{ log }] }), byId: () => ({ log }) },
+    local: {
+      catalogue,
+      list: () => ({ streams: [{ log }] }),
+      resident: () => ({ log }),
+      peek: () => ({ commit: { offset: 1_000 } }),
+    },
     clock: { after: () => ({ cancel() {} }) },
   };
   const registry = new Registry();

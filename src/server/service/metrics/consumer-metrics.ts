@@ -39,7 +39,7 @@ const scrapeWaitMaxMs = 1_000;
 export interface ConsumerSources {
   readonly cursors: Pick<Cursors, "list">;
   readonly groups: Pick<ConsumerGroups, "list">;
-  readonly local: Pick<LocalStreams, "byId" | "list" | "catalogue">;
+  readonly local: Pick<LocalStreams, "peek" | "resident" | "list" | "catalogue">;
   /** Unlike `local`, this can also query streams whose logs are on other nodes. */
   readonly served: Pick<Streams<ServedStream>, "get">;
   readonly clock: Pick<Clock, "after">;
@@ -152,7 +152,7 @@ class ConsumerLags {
     const { local, served } = this.#sources;
     const names = new Map<number, string>();
     for (const { streamId, stream } of [...this.#cursors, ...this.#groups]) {
-      if (local.byId(streamId)?.log.replica === undefined) names.set(streamId, stream);
+      if (local.peek(streamId) === undefined) names.set(streamId, stream);
     }
     for (const id of this.#remote.keys()) if (!names.has(id)) this.#remote.delete(id);
     const unknown = [...names.keys()].filter((id) => !this.#remote.has(id));
@@ -193,14 +193,13 @@ class ConsumerLags {
 
   /** Undefined if the stream was deleted, or no node has reported its offsets yet. */
   #endsOf(streamId: number): Ends | undefined {
-    const log = this.#sources.local.byId(streamId)?.log;
-    if (log === undefined) return undefined;
-    if (log.replica === undefined) return this.#remote.get(streamId);
+    const { local } = this.#sources;
+    if (local.catalogue.peek(streamId) === undefined) return undefined;
+    const copy = local.peek(streamId);
+    if (copy === undefined) return this.#remote.get(streamId);
+    const log = local.resident(streamId)?.log;
     // If the log isn't loaded, use the offset where its files begin. That offset misses a trim in the first segment.
-    return {
-      logStart: log.isLoaded ? log.logStart : log.replica.storage.base.offset,
-      highWatermark: log.highWatermark,
-    };
+    return { logStart: log?.isLoaded ? log.logStart : copy.baseOffset, highWatermark: copy.commit.offset };
   }
 
   #failed(error: unknown): void {

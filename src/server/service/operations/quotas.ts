@@ -9,6 +9,7 @@ import {
   checkedQuotaPrefix,
   hasLimits,
   isPerStream,
+  listedPrefixesMax,
   type Quota,
   type QuotaUsage,
   quotaPattern,
@@ -35,7 +36,6 @@ import type { Call } from "../call/call.ts";
 import { type ApiContext, openCluster, openStreams } from "../context.ts";
 
 const prefixesDefault = 20;
-const prefixesMax = 1_000;
 /** A bound has the range of its setting. */
 const bounds = [
   ["maxLifetimeS", streamSettings.idleTtlS],
@@ -78,11 +78,12 @@ export async function listQuotas(api: ApiContext, _: ListQuotasRequest, call: Ca
 }
 
 export async function listQuotaUsage(api: ApiContext, { quota, limit }: ListQuotaUsageRequest, call: Call) {
-  if (limit > prefixesMax) throw invalidField("limit", `${limit} is more than ${prefixesMax}`, "Use a lower limit");
+  if (limit > listedPrefixesMax)
+    throw invalidField("limit", `${limit} is more than ${listedPrefixesMax}`, "Use a lower limit");
   const prefix = quota === "" ? undefined : checkedQuotaPrefix(quota, "quota");
   const quotas = await currentQuotas(api, call);
   await call.race(quotas.refresh());
-  const { usage, total } = quotas.largest(limit || prefixesDefault, prefix);
+  const { usage, total } = await call.race(quotas.largest(limit || prefixesDefault, prefix));
   return create(ListQuotaUsageResponseSchema, { usage: usage.map(usageMessage), total });
 }
 
@@ -94,7 +95,7 @@ export async function getQuotaUsage(api: ApiContext, request: GetQuotaUsageReque
   const seesAny = quotas
     .usageOf(prefix)
     .some((usage) => api.permissions.allows(call, "view", quotaPattern(usage.quota, usage.prefix)));
-  if (seesAny) await call.race(quotas.refresh());
+  if (seesAny) await call.race(Promise.all([quotas.refresh(), quotas.summed(prefix)]));
   return create(GetQuotaUsageResponseSchema, { usage: quotas.usageOf(prefix).map(usageMessage) });
 }
 

@@ -29,8 +29,12 @@ export interface LifecycleOptions {
   readonly idle: number | undefined;
   /** With `idle`: the folder that keeps the filled data folders for later runs. */
   readonly data: string | undefined;
-  /** With `idle`: the setups to run. Default: all. */
+  /** With `idle`: the setups to run. Default: three nodes. */
   readonly servers: readonly string[] | undefined;
+  /** With `idle`: the parts to run. Default: all. */
+  readonly loads: readonly string[] | undefined;
+  /** With `idle`: the memory limit of each node. */
+  readonly memoryBytes: number;
 }
 
 interface Setup {
@@ -65,7 +69,7 @@ const fillsInFlight = 64;
 
 /** Prints a line for each figure. */
 export async function benchLifecycle(parent: string, options: LifecycleOptions): Promise<void> {
-  const { seconds, cycles, streams, idle, data, servers } = options;
+  const { seconds, cycles, streams, idle, data } = options;
   const root = fs.mkdtempSync(path.join(parent, "tailrace-bench-"));
   // Each measurement gets new nodes, so that it doesn't pay for the streams of the one before.
   const on = async ({ name, options, goal }: Setup, measure: (run: Run) => Promise<void>) => {
@@ -75,7 +79,8 @@ export async function benchLifecycle(parent: string, options: LifecycleOptions):
   };
   try {
     for (const [fact, value] of Object.entries(await machineFacts(root, 1))) say(fact, value.toLocaleString("en"));
-    if (idle !== undefined) return await benchIdle({ idle, seconds, servers, scratch: root, data: data ?? root, say });
+    if (idle !== undefined)
+      return await benchIdle({ ...options, streams: idle, scratch: root, data: data ?? root, say });
     say("a cycle", `three appends and the expiry; the first creates (idle_ttl_s ${idleTtlS}), the third closes`);
     for (const setup of [standalone, three]) {
       if (streams !== undefined) await on(setup, (run) => creationCost(run, streams));

@@ -36,7 +36,8 @@ FOLDER, which is removed afterwards. --cluster and --peers are aliases for the p
 - web accepts --loads append,readers,streams,memory and --servers rest,durable-streams,electric,ursula.
 - released accepts --commit COMMIT and --loads appends,reads,cluster,start.
 - lifecycle accepts --seconds N, --cycles N, --streams N and --idle N. --idle accepts
-  --servers standalone,three-nodes, and --data FOLDER, which keeps the filled data folders for later runs.
+  --loads fill,start,rest,observers,first,busy,pause,kill,rolling,listing,replace,backup,restore,
+  --servers three-nodes,standalone, --memory-mib N, and --data FOLDER, which keeps the data folders for later runs.
 - push accepts --seconds N, --loads requests,batches,latency,limited,delayed and --servers standalone,three-nodes.
 - secured accepts --loads decisions,tls,quota,listing,tokens, --users N and --tokens N.
 - chats accepts --servers released,checkout,nats,python,redis, --nodes N,N, --loads N,N,most,overload,surge,slow,slow-5000,
@@ -70,6 +71,7 @@ const lifecycleOptions = {
   streams: values.streams === undefined ? undefined : positive("streams", values.streams),
   idle: values.idle === undefined ? undefined : Math.ceil(positive("idle", values.idle)),
   data: values.data,
+  memoryBytes: Math.ceil(positive("memory-mib", values["memory-mib"])) * 2 ** 20,
   servers: peersOptions.servers,
 };
 const securedOptions = {
@@ -102,7 +104,7 @@ const parts = new Map<string, (folder: string) => Promise<void> | void>([
   ["raft", benchRaft],
   ["gossip", benchGossip],
   ["cluster", benchCluster],
-  ["lifecycle", (folder) => benchLifecycle(folder, lifecycleOptions)],
+  ["lifecycle", (folder) => benchLifecycle(folder, { ...lifecycleOptions, loads })],
   ["push", (folder) => benchPush(folder, { seconds: lifecycleOptions.seconds, loads, servers: peersOptions.servers })],
   ["archive", (folder) => benchArchive(folder, { megabytes: Math.ceil(positive("megabytes", values.megabytes)) })],
   // The other benchmarks need neither the AI SDK nor PostgreSQL.
@@ -182,6 +184,7 @@ function readArguments() {
         nodes: { type: "string", default: "3,6" },
         "warm-up": { type: "string", default: "60,0" },
         data: { type: "string" },
+        "memory-mib": { type: "string", default: "1024" },
         loads: { type: "string" },
         servers: { type: "string" },
         commit: { type: "string" },

@@ -1,15 +1,16 @@
 /**
- * The appends of `idle.ts`: those that create its streams, and its loads.
+ * The streams of `idle.ts`: their creation, their check, and the loads on the busy ones.
  * @module
  */
+import assert from "node:assert/strict";
+import { createHash, randomInt } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { create, toBinary } from "@bufbuild/protobuf";
-import { Code } from "@connectrpc/connect";
+import { Code, ConnectError } from "@connectrpc/connect";
 import { present } from "../../src/base/assert.ts";
 import { withClient } from "../../src/cli/common/connection.ts";
-import { whenAnswered } from "../../src/client/common/retry.ts";
-import { connect } from "../../src/client/index.ts";
-import { AppendRequestSchema } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
+import { connect, toRequestError } from "../../src/client/index.ts";
+import { AppendRequestSchema, Consistency } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import type { ClusterNode } from "../../test/support/cluster-node.ts";
 import { framed } from "../cluster/grpc-method.ts";
 import type { Http2Load } from "../peers/http2-load.ts";
@@ -19,23 +20,38 @@ export const busyNames = Array.from({ length: 100 }, (_, number) => `busy/${numb
 export const recordBytes = 100;
 
 const recordsPerIdleStream = 3;
+const streamsPerUser = 20;
+const idleTtlS = 365n * 86_400n;
 /** Concurrent creations share their commits. */
-const fillsInFlight = 256;
-const progressEveryStreams = 10_000;
+const fillsInFlight = 512;
+const sampleMax = 10_000;
+const readsInFlight = 64;
 const retryMs = 20;
-/** Enough for a start with 100,000 streams after a crash. */
 const retryMaxMs = 600_000;
 /** Keeps the client library from taking the nodes' cores. */
 const clientPauseMs = 100;
 
+/** 60 bytes. As with real users and chats, the order of the names is not that of the creations. */
 export function idleName(number: number): string {
-  return `idle/${String(number).padStart(7, "0")}`;
+  return `${userPrefix(number)}chats/${hexOf(number, 36)}`;
 }
 
-/** A framed AppendRequest. */
-export function appendOf(stream: string, { records = 1, bytes = recordBytes } = {}): Uint8Array {
-  const value = new Uint8Array(bytes).fill(7);
-  const request = { stream, records: Array.from({ length: records }, () => ({ value })) };
+/** The prefix of the user who owns this idle stream. */
+export function userPrefix(number: number): string {
+  return `users/${hexOf(Math.floor(number / streamsPerUser), 11)}/`;
+}
+
+function hexOf(number: number, digits: number): string {
+  return createHash("sha256").update(`${digits} ${number}`).digest("hex").slice(0, digits);
+}
+
+function idleValues(number: number): string[] {
+  return Array.from({ length: recordsPerIdleStream }, (_, at) => `${number} ${at} `.padEnd(recordBytes, "x"));
+}
+
+/** A framed AppendRequest with one record. */
+export function appendOf(stream: string, bytes = recordBytes): Uint8Array {
+  const request = { stream, records: [{ value: new Uint8Array(bytes).fill(7) }] };
   return framed(toBinary(AppendRequestSchema, create(AppendRequestSchema, request)));
 }
 
@@ -89,41 +105,76 @@ export async function withSender<T>(nodes: readonly ClusterNode[], work: (sender
   }
 }
 
-/** Creates the busy and idle streams that don't exist yet, each with one append. */
-export async function fill(
-  nodes: readonly ClusterNode[],
-  idle: number,
-  onProgress: (created: number, perS: number) => void,
-): Promise<void> {
-  const missing = new Set([...busyNames, ...Array.from({ length: idle }, (_, number) => idleName(number))]);
+/** Creates the busy streams, unless they exist. */
+export async function createBusy(nodes: readonly ClusterNode[]): Promise<void> {
+  await withSender(nodes, (sender) => Promise.all(busyNames.map((name) => sender.insist(appendOf(name)))));
+}
+
+/** Creates the idle streams with these numbers, each with one append. Those that exist stay as they are. */
+export async function createIdle(nodes: readonly ClusterNode[], first: number, end: number): Promise<void> {
   const { url } = present(nodes[0], "there is a node");
-  await withClient(url, async ({ streams }) => {
-    for await (const { changes, caughtUp } of streams.watch({})) {
-      for (const { name } of changes) missing.delete(name);
-      if (caughtUp) break;
-    }
-  });
-  const names = missing.values();
-  let created = 0;
-  let reported = { created, atMs: performance.now() };
-  await withSender(nodes, async (sender) => {
-    const work = async () => {
-      for (const name of names) {
-        const append = appendOf(name, { records: recordsPerIdleStream });
-        await sender.send(append).catch(async () => {
-          // Unlike the sender, the client can tell a limit from a passing failure, and reports it.
-          await withClient(url, ({ streams }) => whenAnswered(() => streams.createStream({ name }))).catch((error) => {
-            if (error?.code !== Code.Unavailable) throw error;
-          });
-          await sender.insist(append);
+  await withClient(url, ({ log }) =>
+    withSender(nodes, (sender) =>
+      forEachNumber(end - first, fillsInFlight, async (at) => {
+        const request = create(AppendRequestSchema, {
+          stream: idleName(first + at),
+          records: idleValues(first + at).map((value) => ({ value: Buffer.from(value) })),
+          expectedOffset: 0n,
+          settings: { idleTtlS },
         });
-        if (++created % progressEveryStreams !== 0) continue;
-        onProgress(created, (1000 * (created - reported.created)) / (performance.now() - reported.atMs));
-        reported = { created, atMs: performance.now() };
-      }
-    };
-    await Promise.all(Array.from({ length: fillsInFlight }, work));
-  });
+        // Unlike the sender, the client can tell a limit from a passing failure, and reports it.
+        const repeat = () =>
+          whileUnavailable(() => log.append(request)).catch((error) => {
+            if (toRequestError(error).reason !== "OFFSET_TAKEN") throw error;
+          });
+        await sender.send(framed(toBinary(AppendRequestSchema, request))).catch(repeat);
+      }),
+    ),
+  );
+}
+
+/**
+ * Reads an even sample of the idle streams through one node. Returns its size.
+ * @throws {AssertionError} A stream doesn't have exactly the records with which it was created.
+ */
+export async function checkSample({ url }: Pick<ClusterNode, "url">, idle: number): Promise<number> {
+  const count = Math.min(sampleMax, Math.floor(idle / 2));
+  await withClient(url, ({ log }) =>
+    forEachNumber(count, readsInFlight, async (at) => {
+      const number = 2 * Math.floor((at * idle) / count / 2);
+      const stream = idleName(number);
+      const { batches } = await whileUnavailable(() => log.read({ stream, consistency: Consistency.LINEARIZABLE }));
+      const values = batches.flatMap(({ records }) => records.map(({ value }) => Buffer.from(value).toString()));
+      assert.deepEqual({ stream, values }, { stream, values: idleValues(number) });
+    }),
+  );
+  return count;
+}
+
+/** The names of different idle streams that `checkSample` doesn't read, so they may be changed. Each call picks anew. */
+export function unsampledNames(idle: number, countMax: number): string[] {
+  const odd = Math.floor(idle / 2);
+  const count = Math.min(countMax, odd);
+  const stride = Math.floor(odd / count);
+  return Array.from({ length: count }, (_, at) => idleName(2 * (at * stride + randomInt(stride)) + 1));
+}
+
+async function forEachNumber(count: number, inFlight: number, work: (at: number) => Promise<void>): Promise<void> {
+  let next = 0;
+  const worker = async () => {
+    while (next < count) await work(next++);
+  };
+  await Promise.all(Array.from({ length: inFlight }, worker));
+}
+
+async function whileUnavailable<T>(call: () => Promise<T>): Promise<T> {
+  for (const endMs = performance.now() + retryMaxMs; ; await sleep(retryMs)) {
+    try {
+      return await call();
+    } catch (error) {
+      if (ConnectError.from(error).code !== Code.Unavailable || performance.now() > endMs) throw error;
+    }
+  }
 }
 
 export interface Outcomes {
@@ -168,13 +219,14 @@ export async function appendDuring(
 export async function appendAsClientDuring(
   nodes: readonly ClusterNode[],
   during: () => Promise<void>,
+  pauseMs = clientPauseMs,
 ): Promise<Outcomes> {
   const tailrace = connect(nodes.map(({ url }) => url));
   const streams = busyNames.map((name) => tailrace.stream(name));
   const value = new Uint8Array(recordBytes);
   try {
     const append = (busy: number) => present(streams[busy], "the stream is busy").append(value);
-    return await appendDuring(append, during, clientPauseMs);
+    return await appendDuring(append, during, pauseMs);
   } finally {
     await tailrace.close();
   }

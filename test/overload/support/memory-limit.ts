@@ -9,10 +9,12 @@ export interface MemoryLimit extends Disposable {
   readonly isEnforced: boolean;
 }
 
+let groupCount = 0;
+
 /** A control group inside this process's own, or else an imitation of one in `folder`, which `needsMounts`. */
 export function memoryLimit(bytes: number, folder: string): MemoryLimit {
   const own = /^\d+:memory:(.*)$/m.exec(fs.readFileSync("/proc/self/cgroup", "utf8"))?.[1];
-  const group = `/sys/fs/cgroup/memory${own}/tailrace-test-${process.pid}`;
+  const group = `/sys/fs/cgroup/memory${own}/tailrace-test-${process.pid}-${groupCount++}`;
   try {
     fs.mkdirSync(group);
     fs.writeFileSync(`${group}/memory.limit_in_bytes`, String(bytes));

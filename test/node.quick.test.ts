@@ -97,7 +97,7 @@ describe("createNode()", () => {
 
   test("rejects invalid options", async () => {
     const data = path.join(temporaryFolder(), "data");
-    await assert.rejects(start(data, { limits: { streamsMax: 200_001 } }), hasHint(/streams_max can't be 200001/));
+    await assert.rejects(start(data, { limits: { streamsMax: 2_000_001 } }), hasHint(/streams_max can't be 2000001/));
     await assert.rejects(start(data, { limits: { readMaxBytes: 0 } }), hasHint(/read_max_bytes can't be 0/));
     await assert.rejects(start(data, { streamDefaults: { segmentMaxAgeS: 1 } }), hasHint(/settings.segment_max_age_s/));
     assert.equal(fs.existsSync(data), false);

@@ -15,7 +15,7 @@ import { StreamState } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { metricAt } from "../../test/cluster/support/dormancy.ts";
 import { peakBytes } from "../../test/overload/support/memory-limit.ts";
 import type { ClusterNode } from "../../test/support/cluster-node.ts";
-import { useManyStreams } from "../../test/support/many-streams.ts";
+import { replacementOf, useManyStreams } from "../../test/support/many-streams.ts";
 import { ServerProcess } from "../../test/support/node-process.ts";
 import { chosen } from "../chosen.ts";
 import { type Figures, measure, percentiles } from "../cluster/load.ts";
@@ -34,7 +34,7 @@ import {
   userPrefix,
   withSender,
 } from "./idle-load.ts";
-import { interrupted, KeptNodes } from "./kept-nodes.ts";
+import { KeptNodes } from "./kept-nodes.ts";
 
 export interface IdleOptions {
   /** The size of the cluster, including the streams that the loads need. */
@@ -94,6 +94,7 @@ const bulkBytes = 80 << 20;
 const firstUsesMax = 300;
 const firstUsePauseMs = 5;
 const busyRounds = 5;
+const replacedPollMs = 2_000;
 const progressEveryMs = 30_000;
 
 export async function benchIdle(options: IdleOptions): Promise<void> {
@@ -363,18 +364,14 @@ async function replace(run: Run): Promise<void> {
 }
 
 async function untilReplaced(nodes: Nodes, wiped: ClusterNode, idle: number, report: (left: string) => void) {
-  // A node that is still starting lacks these metrics.
-  const sum = async (of: Nodes, name: string) =>
-    (await Promise.all(of.map((node) => metricAt(node, name).catch(() => Number.NaN)))).reduce((a, b) => a + b, 0);
-  for (let reportedAtMs = performance.now(); ; await sleep(1_000)) {
+  for (let reportedAtMs = performance.now(); ; await sleep(replacedPollMs)) {
     // `ready` rejects with the log of a node that has exited, for example for lack of memory.
     for (const node of nodes) if (!node.isUp) await node.ready();
-    const dormant = await sum([wiped], "tailrace_groups_dormant");
-    const left = (await sum(nodes, "tailrace_groups_queued")) + (await sum(nodes, "tailrace_streams_under_replicated"));
-    if (dormant >= idle && left === 0) return await wiped.ready();
+    const { voting, queued } = await replacementOf(wiped, nodes);
+    if (voting > idle + busyNames.length && queued === 0) return await wiped.ready();
     if (performance.now() < reportedAtMs + progressEveryMs) continue;
     reportedAtMs = performance.now();
-    report(`${formatCount(dormant)} at rest on the new disk, ${formatCount(left)} queued`);
+    report(`${formatCount(voting)} replicas on the new disk, ${formatCount(queued)} queued`);
   }
 }
 
@@ -412,7 +409,7 @@ async function command({ full, say }: Run, what: string, args: readonly string[]
   let bytes = 0;
   while (running.ending === undefined) {
     if (fs.existsSync(`/proc/${running.pid}`)) bytes = peakBytes(running.pid) || bytes;
-    await Promise.race([sleep(100), interrupted()]);
+    await sleep(100);
   }
   if (running.ending !== 0) throw new Error(`The ${what} ended with ${running.ending}:\n${running.output()}`);
   say(what, `${inS(performance.now() - sinceMs)}; the command's memory peaked at ${inMiB(bytes)}`);

@@ -61,7 +61,7 @@ export class KeptNodes {
     const processOptions = (node: ClusterNode) => ({ ...setup.processOptions(node), env });
     await using cluster = await startCluster({ ...setup, nodes, args, processOptions, folder, start: 0 });
     for (const node of cluster.nodes) node.start();
-    const result = await Promise.race([work(cluster.nodes), interrupted()]);
+    const result = await work(cluster.nodes);
     await cluster.end("SIGTERM");
     this.save({ isStoppedCleanly: true });
     return result;
@@ -78,15 +78,4 @@ export class KeptNodes {
   get #file(): string {
     return path.join(this.folder, "progress.json");
   }
-}
-
-let interruption: Promise<never> | undefined;
-
-/** Rejects at a signal. By default the process would just end, and leave its nodes running. */
-export function interrupted(): Promise<never> {
-  interruption ??= new Promise((_, reject) => {
-    for (const signal of ["SIGINT", "SIGTERM"])
-      process.on(signal, () => reject(new Error("Interrupted. With --data, the same command continues")));
-  });
-  return interruption;
 }

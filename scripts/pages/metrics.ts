@@ -48,6 +48,7 @@ export function metricParts(): Parts {
       registerLogMetrics(registry, {
         folder: unused,
         streams: unused,
+        capacity: unused,
         limits: unused,
         syncSeconds: unused,
         scrubber: unused,

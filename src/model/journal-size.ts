@@ -1,9 +1,11 @@
 /**
- * The size of a node's journal. Each journal file begins with a snapshot of all streams, so the files must grow with
- * `streams_max`.
+ * The size of a node's journal. Each journal file begins with a snapshot of all streams that are not packed, so the
+ * files must grow with `formerStreamsMax`.
  * @module
  */
+
 import { roundUp } from "../base/bytes.ts";
+import { formerStreamsMax } from "./limits.ts";
 
 interface JournalSize {
   readonly journalFiles?: number;
@@ -25,9 +27,9 @@ const volumeShare = 1 / 16;
  */
 export const fileBytesPerStream = { least: 1536, wanted: 2048 };
 
-/** The default size of journal files for a node with up to `streamsMax` streams. */
+/** The default size of journal files for a node with this `streams_max`. */
 export function journalFileBytesFor(streamsMax: number, journalFiles = defaultJournalFiles): number {
-  const wanted = roundUp(streamsMax * fileBytesPerStream.wanted, mebibyte);
+  const wanted = roundUp(formerStreamsMax(streamsMax) * fileBytesPerStream.wanted, mebibyte);
   const most = Math.floor(journalMaxBytes / journalFiles / mebibyte) * mebibyte;
   return Math.max(Math.min(wanted, most), defaultJournalFileBytes);
 }

@@ -3,6 +3,7 @@
  * @module
  */
 import { settingName } from "./setting-name.ts";
+import { defaultThresholds } from "./thresholds.ts";
 
 /** Limits of one node. Each name ends with its unit, such as `Bytes` or `Ms`. Counts have no unit. */
 export interface Limits {
@@ -36,6 +37,7 @@ export interface Limits {
   readonly tailHeartbeatMs: number;
   /** Size of a request body, both on the wire and decompressed. */
   readonly requestMaxBytes: number;
+  /** Beyond `formerStreamsMax`, the memory and the inodes of the voters may allow fewer. */
   readonly streamsMax: number;
   /** Streams that one client creates per second; 0: no limit. */
   readonly streamCreationsMaxPerS: number;
@@ -103,22 +105,30 @@ export const defaultLimits: Limits = {
   forwardMaxMs: 10_000,
 };
 
-/**
- * Upper bounds. The storage formats impose most of them: all streams must fit into one checkpoint of the system stream `_meta`,
- * and a batch can be at most 8 MiB.
- */
+/** Upper bounds. Memory, backups and the replacement of a node grow with the streams, and a batch can be at most 8 MiB. */
 export const limitsAtMost: Partial<Limits> = {
-  streamsMax: 200_000,
+  streamsMax: 2_000_000,
   batchMaxBytes: (8 << 20) - 128,
   clientShareMaxPercent: 100,
 };
+
+/** The highest `streams_max` of the releases without `packed_streams`. */
+const formerStreamsAtMost = 200_000;
+
+/**
+ * The streams that a release without `packed_streams` holds with this setting. The journal lists that many, so its size
+ * follows from this number, and an upgrade needs no larger volume.
+ */
+export function formerStreamsMax(streamsMax: number): number {
+  return streamsMax <= formerStreamsAtMost ? streamsMax : defaultThresholds.formerStreamsMax;
+}
 
 /** The hint for when the number of streams reaches `streamsMax`. */
 export function streamsMaxHint(streamsMax: number): string {
   const remedy =
     streamsMax === limitsAtMost.streamsMax
       ? "use a second cluster: this limit can't be raised"
-      : `raise the limit on all nodes, up to ${limitsAtMost.streamsMax}`;
+      : `raise the limit on all nodes, up to ${limitsAtMost.streamsMax} if their memory and inodes allow`;
   return `Delete streams that you don't need, or ${remedy}`;
 }
 

@@ -1,9 +1,9 @@
 /**
  * Divides the memory of a process among its budgets. They have their full sizes from about 2 GiB on, and shrink together
- * below that.
+ * below that, and as the rows of idle streams grow.
  * @module
  */
-import { defaultLimits } from "./limits.ts";
+import { defaultLimits, formerStreamsMax } from "./limits.ts";
 
 export interface MemoryBudgets {
   readonly appendQueueMaxBytes: number;
@@ -22,11 +22,28 @@ export interface MemoryBudgets {
 export interface StreamsWanted {
   readonly streamsMax: number;
   readonly isInCluster: boolean;
+  /** The result of `rowsBytes` for the streams that exist. Default: 0. */
+  readonly rowsBytes?: number;
+}
+
+/** The streams that exist. */
+export interface StreamRows {
+  readonly count: number;
+  /** The memory of the catalogue. */
+  readonly catalogueBytes: number;
 }
 
 const mebibyte = 1 << 20;
-/** The runtime, the buffers of the journal and of the ports, and the default number of streams. */
+/** The runtime, the buffers of the journal and of the ports, and `basicStreams`. */
 const runtimeBytes = 192 * mebibyte;
+/** Every node has memory for the objects of this many streams. */
+export const basicStreams = 10_000;
+/** A node with this much memory holds only `basicStreams`. Rows may take all that it has beyond. */
+const smallNodeBytes = 512 * mebibyte;
+/** A node with this much memory holds a million streams, also while it replaces another. */
+const millionStreamsBytes = 1_024 * mebibyte;
+/** The catalogue's memory for a stream with a lifetime and a name of up to about 100 bytes. */
+const usualEntryBytes = 160;
 /** The memory besides `fixedBytes` at which the budgets have their full sizes. */
 const ampleBytes = 1_664 * mebibyte;
 const memoryPerStreamBytes = { standalone: 8 << 10, cluster: 12 << 10 };
@@ -60,7 +77,25 @@ export function neededMemoryBytes(budgets: MemoryBudgets, streams: StreamsWanted
   );
 }
 
-function fixedBytes({ streamsMax, isInCluster }: StreamsWanted): number {
+/** The memory that streams take beyond `basicStreams`. */
+export function rowsBytes(rows: StreamRows): number {
+  return Math.max(rows.count - basicStreams, 0) * bytesPerRow(rows);
+}
+
+/** How many streams like the present ones fit into a process that may use `limitBytes`. */
+export function streamsInMemory(limitBytes: number, rows: StreamRows): number {
+  return basicStreams + Math.round(Math.max(limitBytes - smallNodeBytes, 0) / bytesPerRow(rows));
+}
+
+function bytesPerRow({ count, catalogueBytes }: StreamRows): number {
+  const usualBytes = (millionStreamsBytes - smallNodeBytes) / (1_000_000 - basicStreams);
+  // A follower that is far behind holds two catalogues. A small catalogue is mostly unused room.
+  const longerBytes = count < basicStreams ? 0 : Math.max(catalogueBytes / count - usualEntryBytes, 0);
+  return usualBytes + 2 * longerBytes;
+}
+
+function fixedBytes({ streamsMax, isInCluster, rowsBytes = 0 }: StreamsWanted): number {
   const { cluster, standalone } = memoryPerStreamBytes;
-  return runtimeBytes + Math.max(streamsMax - defaultLimits.streamsMax, 0) * (isInCluster ? cluster : standalone);
+  const listed = Math.max(formerStreamsMax(streamsMax) - basicStreams, 0);
+  return runtimeBytes + Math.max(listed * (isInCluster ? cluster : standalone), rowsBytes);
 }

@@ -10,7 +10,7 @@ import { nodeDisk } from "../host/node-disk.ts";
 import { systemRandom } from "../host/random.ts";
 import { openDataFolder } from "../log/data-folder.ts";
 import type { DataFolder } from "../log/state/types.ts";
-import { memoryBudgets } from "../model/memory-budgets.ts";
+import { memoryBudgets, rowsBytes, streamsInMemory } from "../model/memory-budgets.ts";
 import { checkJournalFits, lackOfInodes, lackOfMemory, type WantedCapacity } from "./capacity.ts";
 import { createNode } from "./create-node.ts";
 import { servingHealth } from "./health.ts";
@@ -31,18 +31,20 @@ function volume(totalBytes: number) {
   return { totalBytes, freeBytes: totalBytes };
 }
 
-test("journal files grow with streams_max, unless their size is set", () => {
+test("journal files grow with a streams_max of up to 200,000, unless their size is set", () => {
   const sizes = [
     wanted(10_000),
     wanted(100_000),
+    wanted(200_001),
     wanted(100_000, { journalFiles: 25 }),
     wanted(100_000, { journalFileBytes: 150 * mebibyte }),
   ].map(({ log }) => (log.journalFileBytes ?? 0) / mebibyte);
-  assert.deepEqual(sizes, [64, 196, 163, 150]);
+  assert.deepEqual(sizes, [64, 196, 64, 163, 150]);
 });
 
 test("a volume that is too small for the journal is rejected with the size that it needs", () => {
   checkJournalFits(wanted(10_000), volume(64 * mebibyte));
+  checkJournalFits(wanted(1_000_000), volume(64 * mebibyte));
   checkJournalFits(wanted(100_000), volume(10e9));
   assert.throws(() => checkJournalFits(wanted(100_000), volume(5e9)), {
     message:
@@ -65,6 +67,16 @@ test("the default budgets fit into any memory from 512 MiB on, and a lack is rep
   assert.match(lack(10_000, 256 << 20)?.why ?? "", /needs about 425\.7 MB of memory .* has 268\.4 MB/);
   assert.match(lack(100_000, 1e9)?.todo ?? "", /lower --streams-max/);
   assert.equal(lack(100_000, 2e9), undefined);
+});
+
+test("the budgets shrink as the rows grow, so that both fit into the memory", () => {
+  for (const mebibytes of [512, 700, 1_024, 1_536, 4_096]) {
+    const bytes = mebibytes * mebibyte;
+    const count = Math.min(streamsInMemory(bytes, { count: 0, catalogueBytes: 0 }), 2_000_000);
+    const streams = { ...wanted(2_000_000), rowsBytes: rowsBytes({ count, catalogueBytes: 100 * count }) };
+    assert.deepEqual(memoryBudgets(bytes, wanted(2_000_000)), memoryBudgets(bytes, wanted(10_000)));
+    assert.equal(lackOfMemory(memoryBudgets(bytes, streams), streams, bytes), undefined);
+  }
 });
 
 test("a lack of inodes is reported with the need, and only for a raised limit", () => {

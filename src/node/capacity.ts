@@ -3,6 +3,7 @@
  *
  * A journal that is too small stops the start: the node could not store streams that its cluster accepts. Memory and
  * inodes only cause a warning, because the need is an estimate, and the node may hold far fewer streams than its limit.
+ * All this concerns the streams up to `formerStreamsMax`. `stream/capacity.ts` limits further ones while the node runs.
  * @module
  */
 import { roundUp } from "../base/bytes.ts";
@@ -10,8 +11,8 @@ import { formatBytes, formatCount } from "../base/units.ts";
 import type { DiskSpace } from "../host/disk.ts";
 import type { LogOptions } from "../log/state/settings.ts";
 import { fileBytesOnVolume, fileBytesPerStream, volumeBytesFor } from "../model/journal-size.ts";
-import { defaultLimits } from "../model/limits.ts";
-import { type MemoryBudgets, neededMemoryBytes, type StreamsWanted } from "../model/memory-budgets.ts";
+import { formerStreamsMax } from "../model/limits.ts";
+import { basicStreams, type MemoryBudgets, neededMemoryBytes, type StreamsWanted } from "../model/memory-budgets.ts";
 import { StartError } from "./start-checks.ts";
 
 export interface WantedCapacity extends StreamsWanted {
@@ -30,7 +31,7 @@ const inodesPerStream = 4;
 
 /** @throws {StartError} The journal's snapshots could not hold `streamsMax` streams. */
 export function checkJournalFits({ streamsMax, log }: WantedCapacity, { totalBytes }: DiskSpace): void {
-  if (streamsMax <= defaultLimits.streamsMax) return;
+  if (!isRaised(streamsMax)) return;
   const neededBytes = roundUp(streamsMax * fileBytesPerStream.least, mebibyte);
   if (fileBytesOnVolume(log, totalBytes) >= neededBytes) return;
   const size = `${neededBytes / mebibyte}MiB`;
@@ -39,19 +40,19 @@ export function checkJournalFits({ streamsMax, log }: WantedCapacity, { totalByt
   if (journalFileBytes < neededBytes) {
     throw new StartError(
       `${what}, but they have ${journalFileBytes / mebibyte}MiB`,
-      `Remove --journal-file-bytes and --journal-files, set --journal-file-bytes ${size} or more, or lower --streams-max`,
+      `Remove --journal-file-bytes and --journal-files, set --journal-file-bytes ${size} or more, or remove --streams-max`,
     );
   }
   throw new StartError(
     `${what}, and so a volume of ${formatBytes(volumeBytesFor(log, neededBytes))}, but the volume of the data folder has ${formatBytes(totalBytes)}`,
-    "Use a larger volume, or lower --streams-max",
+    "Remove --streams-max, or use a larger volume",
   );
 }
 
 export function lackOfMemory(budgets: MemoryBudgets, streams: StreamsWanted, limitBytes: number): Lack | undefined {
   const neededBytes = neededMemoryBytes(budgets, streams);
   if (limitBytes >= neededBytes) return undefined;
-  const flags = `${streams.streamsMax > defaultLimits.streamsMax ? "--streams-max, " : ""}--append-queue-max-bytes and --answers-max-bytes`;
+  const flags = `${isRaised(streams.streamsMax) ? "--streams-max, " : ""}--append-queue-max-bytes and --answers-max-bytes`;
   return {
     why: `The node needs about ${formatBytes(neededBytes)} of memory under full load, but has ${formatBytes(limitBytes)}`,
     todo: `Give the node more memory, or lower ${flags}. Otherwise it may be killed`,
@@ -60,11 +61,16 @@ export function lackOfMemory(budgets: MemoryBudgets, streams: StreamsWanted, lim
 
 export function lackOfInodes({ streamsMax }: WantedCapacity, { totalInodes }: DiskSpace): Lack | undefined {
   const needed = streamsMax * inodesPerStream;
-  if (streamsMax <= defaultLimits.streamsMax || totalInodes === undefined || totalInodes >= needed) return undefined;
+  if (!isRaised(streamsMax) || totalInodes === undefined || totalInodes >= needed) return undefined;
   return {
     why: `${limitOf(streamsMax)} needs up to ${formatCount(needed)} inodes, but the volume of the data folder has ${formatCount(totalInodes)}`,
-    todo: "Use a volume with more inodes, or lower --streams-max. Without free inodes, appends are rejected",
+    todo: "Remove --streams-max, or use a volume with more inodes. Without free inodes, appends are rejected",
   };
+}
+
+/** Whether the journal lists more streams than by default. Then it lists all `streamsMax`. */
+function isRaised(streamsMax: number): boolean {
+  return formerStreamsMax(streamsMax) > basicStreams;
 }
 
 function limitOf(streamsMax: number): string {

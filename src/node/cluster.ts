@@ -16,6 +16,8 @@ import type { DataFolder } from "../log/state/types.ts";
 import { readCopyRecord } from "../membership/bootstrap-file.ts";
 import { outdatedError } from "../membership/outdated-folder.ts";
 import { DataFolderError } from "../model/disk-errors.ts";
+import { formerStreamsMax } from "../model/limits.ts";
+import { rowsBytes } from "../model/memory-budgets.ts";
 import { defaultThresholds } from "../model/thresholds.ts";
 import { NotLeaderError } from "../replica/replica-errors.ts";
 import { StandaloneReplicas } from "../replica/standalone.ts";
@@ -27,7 +29,8 @@ import { currentLevel, type UseFeature } from "../wire/features.ts";
 import type { NodeContext } from "./context.ts";
 import { whyNotStandalone } from "./health.ts";
 import { warnOfUsage } from "./log-texts.ts";
-import type { Ports } from "./ports.ts";
+import { type Ports, requestBodiesMaxBytes } from "./ports.ts";
+import { budgetsOf } from "./start-checks.ts";
 import { lastAppendMicros, type Storage } from "./storage.ts";
 
 /** The streams as the local disk has them. In a cluster, they may be outdated. */
@@ -51,7 +54,7 @@ export async function openCatalogue(context: NodeContext, ports: Ports, { folder
   const streams: LocalStreams = await openStreams({
     logs: replicating?.logs ?? new StandaloneReplicas(folder, limits),
     limits,
-    thresholds: { ...defaultThresholds, formerStreamsMax: limits.streamsMax, ...options.thresholds },
+    thresholds: { ...defaultThresholds, formerStreamsMax: formerStreamsMax(limits.streamsMax), ...options.thresholds },
     defaults,
     clock: host.clock,
     broken: context.fault.raise,
@@ -66,6 +69,7 @@ export async function openCatalogue(context: NodeContext, ports: Ports, { folder
     archive: archive?.live,
     time: context.time,
     admission: context.admission,
+    capacity: context.capacity,
     cluster: replicating && catalogueCluster(replicating),
     createOnAppend,
     nearLimit: (usedBytes, maxBytes) => warnOfUsage(logger, usedBytes, maxBytes),
@@ -78,6 +82,7 @@ export async function openCatalogue(context: NodeContext, ports: Ports, { folder
   disposal.defer("streams", () => streams.stop());
   status.reach({ kind: "catalogue", folder, streams });
   keepHeapDense(streams);
+  shrinkBudgets(context, ports, streams);
   return { streams, replicating };
 }
 
@@ -123,6 +128,22 @@ async function join(peers: Listening, folder: DataFolder, { policy, openCalls }:
   const joined = await joinCluster(peers, folder);
   openCalls.renewals.askOthers = (names) => joined.others.latestCallers(names);
   return await startReplication(joined);
+}
+
+/** The budgets shrink after this many more streams, whose rows take about 3 MB. */
+const streamsPerShrink = 5_000;
+
+/** Takes the memory of the streams' rows from the budgets for callers. The caches keep their sizes. */
+function shrinkBudgets({ options, limits, capacity }: NodeContext, { api }: Ports, streams: LocalStreams): void {
+  let dueAt = formerStreamsMax(limits.streamsMax) + streamsPerShrink;
+  const shrink = () => {
+    if (streams.count < dueAt) return;
+    dueAt = streams.count + streamsPerShrink;
+    const budgets = budgetsOf(options, capacity.memoryBytes, rowsBytes(capacity.rows));
+    api.shrink({ ...budgets, requestBodiesMaxBytes: requestBodiesMaxBytes(options, { ...limits, ...budgets }) });
+  };
+  shrink();
+  streams.onChange(shrink);
 }
 
 /** A garbage collection is requested after this many more streams. Creating them leaves a few megabytes of garbage. */

@@ -13,6 +13,7 @@ import type { ServedArchive } from "../server/service/archive/served-archive.ts"
 import { registerProcessMetrics } from "../server/service/metrics/process-metrics.ts";
 import { Admission } from "../stream/admission.ts";
 import { AgreedClock } from "../stream/agreed-clock.ts";
+import { StreamCapacity } from "../stream/capacity.ts";
 import type { NodeTracer } from "../trace/tracer.ts";
 import type { NodeHost } from "./host.ts";
 import type { NodeOptions } from "./options.ts";
@@ -42,6 +43,7 @@ export interface NodeContext extends CheckedSettings {
   readonly loopDelay: LoopDelay;
   readonly turns: Turns;
   readonly admission: Admission;
+  readonly capacity: StreamCapacity;
 }
 
 type Given = Pick<NodeContext, "host" | "options" | "logger" | "status" | "disposal">;
@@ -70,7 +72,7 @@ export async function createContext(given: Given): Promise<NodeContext> {
   return { ...given, ...settings, ...load, dataFolder, createOnAppend, registry, tracer, push, archive, time, fault };
 }
 
-function watchLoad({ host, logger, disposal }: Given, { limits }: CheckedSettings) {
+function watchLoad({ host, logger, status, disposal }: Given, { limits }: CheckedSettings) {
   const turns = new Turns(host.clock, limits);
   const loopDelay = new LoopDelay(host.clock, () => turns.backlogMs);
   disposal.defer("background", () => loopDelay.stop());
@@ -82,7 +84,16 @@ function watchLoad({ host, logger, disposal }: Given, { limits }: CheckedSetting
     warn: (text) => logger.warn(text),
   });
   disposal.defer("background", () => admission.stop());
-  return { loopDelay, turns, admission };
+  const capacity = new StreamCapacity({
+    streamsMax: limits.streamsMax,
+    memoryBytes: host.memoryLimitBytes(),
+    nodeId: () => status.nodeId,
+    rows: () => ({ count: status.streams?.count ?? 0, catalogueBytes: status.streams?.catalogue.memoryBytes ?? 0 }),
+    availableInodes: () => undefined,
+    clock: host.clock,
+  });
+  disposal.defer("background", () => capacity.stop());
+  return { loopDelay, turns, admission, capacity };
 }
 
 async function openTracer({ host, options: { tracing, cluster }, logger }: Given): Promise<NodeTracer | undefined> {

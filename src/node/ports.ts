@@ -10,6 +10,7 @@ import { inspectionOf } from "../host/inspection.ts";
 import { LogLevel } from "../host/log-level.ts";
 import type { Address } from "../http/port.ts";
 import { plainLocation } from "../model/archive-location.ts";
+import type { Limits } from "../model/limits.ts";
 import type { ServerHealth, SharedOptions } from "../routing/cluster-view.ts";
 import { type Api, createApi } from "../server/api/api.ts";
 import { Callers } from "../server/service/auth/callers.ts";
@@ -22,6 +23,7 @@ import { type NodeAudit, openAudit } from "./audit.ts";
 import type { NodeContext } from "./context.ts";
 import type { Credentials } from "./credentials.ts";
 import { archiveNotices, pauseNotices } from "./health.ts";
+import type { NodeOptions } from "./options.ts";
 
 /** Decides who may use the ports. */
 interface Guard {
@@ -133,11 +135,17 @@ async function openApiPort(
       ...(status.streams?.outages.notices() ?? []),
       ...consumers.push.notices(),
       ...context.admission.notices(),
+      ...context.capacity.notices(),
       ...context.time.notices(),
     ];
     return { ...status.health, ...report, ...shared, notices };
   };
   return { ...guard, api, consumers, address, security, health };
+}
+
+/** Bodies count until they are written. So a client's share of their memory is also its share of the append queue. */
+export function requestBodiesMaxBytes({ api }: NodeOptions, limits: Limits): number {
+  return api?.requestBodiesMaxBytes ?? Math.max(limits.appendQueueMaxBytes, 4 * limits.requestMaxBytes);
 }
 
 function apiOf(
@@ -147,15 +155,14 @@ function apiOf(
   consumers: Consumers,
 ): Api {
   const { host, options, logger, registry, status, limits, proxies, proxyProtocolFrom, tracer } = context;
-  // Bodies count until they are written. So a client's share of their memory is also its share of the append queue.
-  const requestBodiesMaxBytes = Math.max(limits.appendQueueMaxBytes, 4 * limits.requestMaxBytes);
-  const settings = { requestBodiesMaxBytes, ...options.api };
+  const settings = { ...options.api, requestBodiesMaxBytes: requestBodiesMaxBytes(options, limits) };
   return createApi({
     turns: context.turns,
     budgets: context.budgets,
     elsewhere: () => status.elsewhere,
     state: () => status.state,
     limits,
+    streamsMax: () => context.capacity.limit().streamsMax,
     newStreamSettings: context.createOnAppend ? context.defaults : undefined,
     clock: host.clock,
     random: host.random,
@@ -204,6 +211,7 @@ async function openPeerPort(
     cluster: options.cluster,
     time: context.time,
     admission: context.admission,
+    capacity: context.capacity,
     loopDelay: context.loopDelay,
     turns: context.turns,
     dataFolder,

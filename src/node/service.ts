@@ -51,7 +51,7 @@ export function startService(context: NodeContext, ports: Ports, storage: Storag
   ports.audit.begin(auditAppend(streams, routing?.routed));
 
   const scrubber = startScrubber(context, folder, streams);
-  registerLogMetrics(registry, { folder, streams, limits, syncSeconds, scrubber });
+  registerLogMetrics(registry, { folder, streams, limits, capacity: context.capacity, syncSeconds, scrubber });
   registerLifecycleMetrics(registry, { streams, time: context.time, admission: context.admission });
   if (context.archive !== undefined) registerArchiveMetrics(registry, context.archive);
   else registerMissingArchive(registry, streams);

@@ -54,7 +54,7 @@ export function checkedSettings(options: NodeOptions, host: Host): CheckedSettin
   if (authenticates && hasOpenPeerPort && !isIntended) throw openPeerPortError("require authentication");
   if (options.tracing !== undefined) checkTracing(options.tracing);
   if (options.archive !== undefined) checkArchive(options.archive);
-  const budgets = budgetsOf(options, host);
+  const budgets = budgetsOf(options, host.memoryLimitBytes());
   const { appendQueueMaxBytes, answersMaxBytes, indexMemoryBytes } = budgets;
   const limits = checkedLimits({ ...options.limits, appendQueueMaxBytes, answersMaxBytes });
   const defaults = fillSettings(options.streamDefaults ?? {}, builtInSettings, limits);
@@ -66,10 +66,11 @@ export function checkedSettings(options: NodeOptions, host: Host): CheckedSettin
   return { limits, budgets, defaults, log, proxies, proxyProtocolFrom };
 }
 
-/** The budgets that the options name, and defaults that fit the memory of this process. */
-function budgetsOf({ limits, cluster, archive, log }: NodeOptions, host: Host): MemoryBudgets {
+/** The budgets that the options name, and defaults that fit into the memory beside the rows of the streams. */
+export function budgetsOf(options: NodeOptions, memoryBytes: number, rowsBytes = 0): MemoryBudgets {
+  const { limits, cluster, archive, log } = options;
   const streams = { streamsMax: limits?.streamsMax || defaultLimits.streamsMax, isInCluster: cluster !== undefined };
-  const defaults = memoryBudgets(host.memoryLimitBytes(), streams);
+  const defaults = memoryBudgets(memoryBytes, { ...streams, rowsBytes });
   return {
     ...defaults,
     appendQueueMaxBytes: limits?.appendQueueMaxBytes ?? defaults.appendQueueMaxBytes,

@@ -2,7 +2,9 @@
  * Reports the health of a node to other nodes. This RPC is cheap, because it doesn't scan the node's streams.
  * @module
  */
+
 import { Code, ConnectError, createClient, type ServiceImpl, type Transport } from "@connectrpc/connect";
+import type { Room } from "../model/stream-room.ts";
 import type { ServerHealth } from "../routing/cluster-view.ts";
 import { fromExposures, toExposures } from "../wire/exposure.ts";
 import { type Feature, supportedFeatures } from "../wire/features.ts";
@@ -17,6 +19,7 @@ export interface NodeHealth {
   readonly loopDelayMs?: number;
   readonly activeClients?: string[];
   readonly placedEnd?: number | undefined;
+  readonly room?: Room | undefined;
 }
 
 /** Long enough for a distant node. */
@@ -47,6 +50,8 @@ export function healthService(own: () => NodeHealth | undefined): Pick<ServiceIm
         loopDelayMs,
         activeClients: current.activeClients ?? [],
         placedEnd: BigInt(current.placedEnd ?? 0),
+        streamsRoom: BigInt(current.room?.streams ?? 0),
+        lacksInodes: current.room?.scarce === "inodes",
         pushKeys: [...(health.pushKeys ?? [])],
         archiveLocation: health.archiveLocation ?? "",
       };
@@ -96,6 +101,14 @@ export async function askClock(transport: Transport, node: string): Promise<numb
 export async function askLoopDelay(transport: Transport, node: string): Promise<number | undefined> {
   const delayMs = (await requestHealth(transport, node, featuresTimeoutMs))?.loopDelayMs;
   return Number.isFinite(delayMs) ? delayMs : undefined;
+}
+
+/** Reads a node's `StreamCapacity.room`. Undefined if it doesn't respond. */
+export async function askRoom(transport: Transport, node: string): Promise<{ room: Room | undefined } | undefined> {
+  const response = await requestHealth(transport, node, featuresTimeoutMs);
+  if (response === undefined) return undefined;
+  const streams = Number(response.streamsRoom);
+  return { room: streams === 0 ? undefined : { streams, scarce: response.lacksInodes ? "inodes" : "memory" } };
 }
 
 /** Reads a node's `ActiveClients.local`. Undefined if it doesn't respond. */

@@ -44,11 +44,16 @@ export class BodyMemory {
   /** @param allocated Called with the size of large buffers that will soon be garbage. */
   constructor(maxBytes: number, clock: Clock, allocated?: (bytes: number) => void) {
     this.#read = new Budget(maxBytes, clock, allocated);
-    this.#unread = new Budget(Math.max(maxBytes / 2, unreadMinBytes), clock, undefined);
+    this.#unread = new Budget(unreadMaxBytes(maxBytes), clock, undefined);
   }
 
   get bytes(): number {
     return this.#read.bytes + this.#unread.bytes;
+  }
+
+  shrink(maxBytes: number): void {
+    this.#read.maxBytes = maxBytes;
+    this.#unread.maxBytes = unreadMaxBytes(maxBytes);
   }
 
   /** The memory of the bytes that a call has read. */
@@ -202,9 +207,13 @@ export class HeldBody {
   }
 }
 
+function unreadMaxBytes(readMaxBytes: number): number {
+  return Math.max(readMaxBytes / 2, unreadMinBytes);
+}
+
 class Budget {
   bytes = 0;
-  readonly maxBytes: number;
+  maxBytes: number;
   readonly clock: Clock;
   readonly allocated: ((bytes: number) => void) | undefined;
   readonly decoders = new Semaphore(decodersMax.node);

@@ -14,6 +14,7 @@
 import type { Clock, Timer } from "../host/clock.ts";
 import { TailraceError } from "../model/errors.ts";
 import type { Limits } from "../model/limits.ts";
+import { formerStreamsMax } from "../model/limits.ts";
 import { noStamp, stampTriesMax } from "../model/stamp.ts";
 import type { Replica } from "../replica/replica.ts";
 import {
@@ -450,7 +451,7 @@ export class LeaderRoute {
     leaders.delete(this.#group.id);
     leaders.set(this.#group.id, node);
     const [oldest] = leaders.keys();
-    if (leaders.size > limits.streamsMax && oldest !== undefined) leaders.delete(oldest);
+    if (leaders.size > formerStreamsMax(limits.streamsMax) && oldest !== undefined) leaders.delete(oldest);
   }
 
   /** Backs off before the next attempt. Ends early if a node other than `last` becomes the leader. */

@@ -2,17 +2,19 @@
  * The creations of streams that the catalogue's leader has under way, and the limits on them.
  * @module
  */
+
 import { catalogueMaxBytes } from "../catalogue/entries.ts";
 import type { Clock } from "../host/clock.ts";
 import { limitExceeded } from "../model/errors.ts";
 import { draftLifetime } from "../model/fork.ts";
-import { limitName, streamsMaxHint } from "../model/limits.ts";
+import { limitName } from "../model/limits.ts";
 import { isSystemName } from "../model/stream-name.ts";
 import { type StreamSettings, settingsInUse } from "../model/stream-settings.ts";
 import type { Thresholds } from "../model/thresholds.ts";
 import type { NewStream } from "../replica/replicas.ts";
 import { emptyState } from "../replica/types.ts";
 import { featuresOf, type GatedFeature } from "../wire/features.ts";
+import { type StreamCapacity, setLimit } from "./capacity.ts";
 import { CreationRate } from "./creation-rate.ts";
 import type { LocalStream } from "./local-stream.ts";
 import type { MetaLog } from "./meta-log.ts";
@@ -38,6 +40,7 @@ interface Existing {
   count(): number;
   named(name: string): LocalStream | undefined;
   readonly thresholds: Thresholds;
+  readonly capacity: Pick<StreamCapacity, "limit"> | undefined;
 }
 
 export class Creations {
@@ -63,15 +66,14 @@ export class Creations {
 
   /** Checks the limits, then begins the creation. System streams are exempt, and call `begin` directly. */
   start(name: string, settings: StreamSettings, requester: Requester | undefined, origin: Origin): Creation {
-    const { streamsMax } = this.#context.limits;
+    const { streamsMax, hint } = this.#streams.capacity?.limit() ?? setLimit(this.#context.limits.streamsMax);
     const what = cannotCreate(name);
     const facts = { stream: name, fate: "nothing_written" } as const;
     const { expiresAt } = settings;
     const nowMicros = this.#context.time.now()?.earliestMicros ?? 0;
     if (expiresAt > 0 && expiresAt <= nowMicros) throw expiresInThePast(name, expiresAt);
     if (this.#streams.count() + this.#running.size >= streamsMax) {
-      const todo = streamsMaxHint(streamsMax);
-      throw limitExceeded(what, { name: limitName("streamsMax"), value: streamsMax }, todo, facts);
+      throw limitExceeded(what, { name: limitName("streamsMax"), value: streamsMax }, hint, facts);
     }
     const pendingBytes = this.#running.size * (name.length + usualEntryBytes);
     if (this.#meta.catalogue.streamBytes + pendingBytes >= catalogueMaxBytes) {

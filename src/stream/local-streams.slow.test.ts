@@ -184,7 +184,7 @@ describe("create()", () => {
       message: /streams_max is 2/,
       facts: { limit: { name: "streams_max", value: 2 } },
     });
-    await assert.rejects(streams.create("c", {}), { todo: /raise the limit on all nodes, up to 200000$/ });
+    await assert.rejects(streams.create("c", {}), { todo: /raise the limit on all nodes, up to 2000000 / });
     await streams.delete("a");
     await streams.create("c", {});
   });

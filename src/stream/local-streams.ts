@@ -12,6 +12,7 @@
 import type { CatalogueEvent, CatalogueView, EntryFacts } from "../catalogue/catalogue.ts";
 import type { Clock } from "../host/clock.ts";
 import type { Limits } from "../model/limits.ts";
+import { formerStreamsMax } from "../model/limits.ts";
 import { checkNoSecret, checkStreamName, consumersName, isSystemName } from "../model/stream-name.ts";
 import type { PrefixDefaults, StreamSettings } from "../model/stream-settings.ts";
 import { defaultThresholds, type Thresholds } from "../model/thresholds.ts";
@@ -23,6 +24,7 @@ import { type UseFeature, writerTimeouts } from "../wire/features.ts";
 import type { Admission } from "./admission.ts";
 import { AgreedClock } from "./agreed-clock.ts";
 import { auditName, auditSettings } from "./audit-settings.ts";
+import type { StreamCapacity } from "./capacity.ts";
 import { ChangeListeners } from "./change-listeners.ts";
 import { consumerSettings } from "./consumer-settings.ts";
 import { Creations, cannotCreate } from "./creations.ts";
@@ -94,6 +96,8 @@ export interface StreamsOptions extends FirstStart {
   readonly thresholds?: Thresholds | undefined;
   /** Default: no stream is rejected for overload. */
   readonly admission?: Admission;
+  /** Default: memory and inodes allow `limits.streamsMax`. */
+  readonly capacity?: Pick<StreamCapacity, "limit">;
   /** Default: `clock`, as on a standalone node. */
   readonly time?: Pick<AgreedClock, "now">;
   /** Undefined on a standalone node. */
@@ -162,7 +166,10 @@ export class LocalStreams implements Streams<LocalStream> {
     const { logs, limits, clock, retentionIntervalMs: intervalMs, cluster, archive } = options;
     const time = options.time ?? new AgreedClock({ clock, isStandalone: true, warn: () => {} });
     const failed = (error: unknown) => this.#unexpected(error);
-    const thresholds = options.thresholds ?? { ...defaultThresholds, formerStreamsMax: limits.streamsMax };
+    const thresholds = options.thresholds ?? {
+      ...defaultThresholds,
+      formerStreamsMax: formerStreamsMax(limits.streamsMax),
+    };
     const renewals = new StreamRenewals({ meta, clock, time, failed, renewAtLeader: cluster?.renewAtLeader });
     this.#options = options;
     this.#meta = meta;
@@ -209,7 +216,12 @@ export class LocalStreams implements Streams<LocalStream> {
       isStopped: false,
     };
     const named = (name: string) => this.#byName.get(name);
-    this.#creations = new Creations(meta, this.#context, clock, { count: () => this.count, named, thresholds });
+    this.#creations = new Creations(meta, this.#context, clock, {
+      count: () => this.count,
+      named,
+      thresholds,
+      capacity: options.capacity,
+    });
     // rule retention-uses-agreed-time: otherwise a leader whose clock is ahead would delete records early
     const nowMicros = () => time.now()?.earliestMicros;
     this.#retention = new RetentionSchedule({ clock, nowMicros, intervalMs, streams, broken: options.broken });

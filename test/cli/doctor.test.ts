@@ -179,7 +179,7 @@ describe("it reports the errors of serve in the same words", () => {
   });
 
   test("invalid limits", { timeout }, async () => {
-    await assertSameAsServe("settings", [...noDisk, "--streams-max", "200001"]);
+    await assertSameAsServe("settings", [...noDisk, "--streams-max", "2000001"]);
     await assertSameAsServe("settings", [...noDisk, "--segment-max-bytes", "10"]);
   });
 

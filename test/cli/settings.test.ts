@@ -132,9 +132,9 @@ describe("a mistake is an error that names its source", () => {
     },
     {
       command: "serve",
-      variables: { TAILRACE_STREAMS_MAX: "200001" },
+      variables: { TAILRACE_STREAMS_MAX: "2000001" },
       status: 1,
-      says: "the variable TAILRACE_STREAMS_MAX can't be '200001'. Give 1 to 200000.",
+      says: "the variable TAILRACE_STREAMS_MAX can't be '2000001'. Give 1 to 2000000.",
     },
     {
       command: "serve --shutdown-grace soon",

@@ -1,6 +1,7 @@
 import { encodeMetaChange } from "../../src/catalogue/change.ts";
 import type { LocalStreams } from "../../src/stream/local-streams.ts";
 import { rawRequest } from "../protocols/support/raw-call.ts";
+import type { ClusterNode } from "./cluster-node.ts";
 import { until } from "./until.ts";
 
 interface Servers {
@@ -41,6 +42,23 @@ export async function createStreams(streams: LocalStreams, count: number): Promi
     const length = Math.min(atOnce, count - first);
     await Promise.all(Array.from({ length }, (_, at) => streams.create(`s${first + at}`, {})));
   }
+}
+
+/**
+ * How far the nodes have got with a node that was wiped.
+ * @returns `voting`: its replicas that vote or sleep, including `_meta`. `queued`: the groups that a node has work for.
+ */
+export async function replacementOf(wiped: ClusterNode, nodes: readonly ClusterNode[]) {
+  const sum = async ({ url }: ClusterNode, series: RegExp) => {
+    // A node that is still starting has none of these.
+    const page = await fetch(`${url}/metrics`).then((response) => response.text(), String);
+    return [...page.matchAll(series)].reduce((sum, { groups }) => sum + Number(groups?.["value"]), 0);
+  };
+  const voting = await sum(wiped, /^tailrace_groups(_dormant|\{role="(leader|follower)"\}) (?<value>\d+)$/gm);
+  let queued = 0;
+  for (const node of nodes)
+    queued += await sum(node, /^tailrace_(groups_queued|streams_under_replicated) (?<value>\d+)$/gm);
+  return { voting, queued };
 }
 
 async function post(url: string, rpc: string, message: object): Promise<string> {

@@ -2,13 +2,15 @@
  * Checks the data folder and its volume. The checks don't create the folder or change a file in it.
  * @module
  */
+
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { present } from "../../base/assert.ts";
-import { formatBytes } from "../../base/units.ts";
+import { formatBytes, formatCount } from "../../base/units.ts";
 import type { DiskFile } from "../../host/disk.ts";
 import { lockFolderToRead } from "../../host/folder-lock.ts";
 import { systemHash } from "../../host/hash.ts";
+import { memoryLimitBytes } from "../../host/memory-limit.ts";
 import { mountOf } from "../../host/mounts.ts";
 import { nodeDisk } from "../../host/node-disk.ts";
 import { readOnlyDisk } from "../../host/read-only-disk.ts";
@@ -19,6 +21,7 @@ import { rejectForeignFiles } from "../../log/recovery/ring-open.ts";
 import { type LogSettings, logSettings } from "../../log/state/settings.ts";
 import { DataFolderError } from "../../model/disk-errors.ts";
 import { defaultLimits } from "../../model/limits.ts";
+import { enlargements, roomOf } from "../../model/stream-room.ts";
 import { checkJournalFits, lackOfInodes } from "../../node/capacity.ts";
 import { explainStart } from "../../node/start-checks.ts";
 import type { NodeOptions } from "../../node.ts";
@@ -154,7 +157,7 @@ async function checkSpace(
   return { finding: { ...finding, status, hint: "Free up space on the volume, or use a larger one" }, availableBytes };
 }
 
-/** Finds nothing if the volume suits `streams_max`. */
+/** Finds nothing if the volume and the memory suit `streams_max`. */
 async function checkCapacity(folder: string, { limits, cluster, log = {} }: NodeOptions): Promise<Finding[]> {
   const check = "streams-max";
   const space = await nodeDisk().space(folder);
@@ -166,5 +169,11 @@ async function checkCapacity(folder: string, { limits, cluster, log = {} }: Node
     return [problemOf(check, error)];
   }
   const lack = lackOfInodes(wanted, space);
-  return lack === undefined ? [] : [{ check, status: "warning", message: lack.why, hint: lack.todo }];
+  if (lack !== undefined) return [{ check, status: "warning", message: lack.why, hint: lack.todo }];
+  const rows = { count: 0, catalogueBytes: 0 };
+  const room = roomOf({ streamsMax, memoryBytes: memoryLimitBytes(), rows, availableInodes: space.totalInodes });
+  if (room === undefined) return [];
+  const message = `The node has ${room.scarce} for about ${formatCount(room.streams)} streams`;
+  if (limits?.streamsMax === undefined) return [{ check, status: "ok", message }];
+  return [{ check, status: "warning", message: `${message}, fewer than streams_max`, hint: enlargements[room.scarce] }];
 }

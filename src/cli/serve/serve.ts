@@ -84,7 +84,7 @@ export function nodeOptions(
     listen: address,
     logger,
     createOnAppend,
-    limits: limitsOf(options),
+    limits: limitsOf(settings),
     streamDefaults: { segmentMaxBytes, segmentMaxAgeS: segmentMaxAge, retentionBytes, retentionAgeS: retentionAge },
     retentionIntervalMs: retentionInterval * 1000,
     scrubBytesPerS: options.scrubBytesPerS,
@@ -122,11 +122,10 @@ function tracingOf({ values: options, sources }: ResolvedSettings): NodeOptions[
   return { endpoint, isEndpointExact, sampleRatio, callerMaxPerS, headers };
 }
 
-/** Picks the limits out of the settings. */
-function limitsOf(options: Limits): Limits {
-  const limits: Record<keyof Limits, number> = { ...defaultLimits };
-  for (const name of Object.keys(defaultLimits) as (keyof Limits)[]) limits[name] = options[name];
-  return limits;
+/** The limits that are set. The node has the same defaults, and shrinks some of them as its streams grow. */
+function limitsOf({ values, sources }: ResolvedSettings): Partial<Limits> {
+  const names = (Object.keys(defaultLimits) as (keyof Limits)[]).filter((name) => sources[name].kind !== "default");
+  return Object.fromEntries(names.map((name) => [name, values[name]]));
 }
 
 /** A bug must not leave the node half working. Log the error and exit; the node recovers at its next startup. */

@@ -97,7 +97,7 @@ describe("a mistake in a file is reported with its line and column", () => {
     ["streams-max: 1\n\nstreams_max: 2", "3:1: streams-max is already set in line 1."],
     ['{"data": "a", "data": "b"}', "1:15: data is already set in line 1."],
     ["\ufeff# a\r\nstreams-max:  many", "2:15: streams-max can't be 'many'. Give a whole number, 1 or more."],
-    ["streams-max: 200001", "1:14: streams-max can't be '200001'. Give 1 to 200000."],
+    ["streams-max: 2000001", "1:14: streams-max can't be '2000001'. Give 1 to 2000000."],
     ["retention-bytes: 5", "1:18: retention-bytes can't be '5'. Give 1MiB to 1024TiB, or none."],
     ["read-max-bytes: 99999999999999999999", "1:17: read-max-bytes can't be '99999999999999999999'. Give 1 to"],
     ["shutdown-grace: 25", "1:17: shutdown-grace can't be '25'. Give a time such as 90s"],

@@ -112,8 +112,8 @@ const entries = {
     kind: "size",
     min: 1 << 20,
     default: "64MiB",
-    help: "size of a journal file, a multiple of 1 MiB; the default grows with --streams-max",
-    docs: "size of a journal file, a multiple of 1 MiB; at most 4 GiB for all files together. The default is 2 KiB × `streams_max` if that is more",
+    help: "size of a journal file, a multiple of 1 MiB; the default grows with a --streams-max of up to 200000",
+    docs: "size of a journal file, a multiple of 1 MiB; at most 4 GiB for all files together. With a `streams_max` of up to 200,000, the default is at least 2 KiB per stream",
   },
   scrubBytesPerS: {
     group: "node",
@@ -363,7 +363,10 @@ const entries = {
     tailMaxStreams: { help: "maximum streams in one tail" },
     tailHeartbeatMs: { help: "interval of heartbeats in an idle tail" },
     requestMaxBytes: { help: "maximum size of a request body, before and after decompression" },
-    streamsMax: { help: "maximum number of streams" },
+    streamsMax: {
+      help: "maximum number of streams; memory and inodes may allow fewer",
+      docs: "maximum number of streams. [Memory and inodes](production.md#more-than-10000-streams) may allow fewer",
+    },
     streamCreationsMaxPerS: { help: "maximum streams that one client creates per second" },
     overloadDelayMs: {
       help: "lasting event loop delay above which new streams are rejected",

@@ -75,9 +75,9 @@ const cases: readonly Case[] = [
   { name: "90 % of streams_max", cluster: { streams: 9000n, streamsMax: 10_000n }, expected: [] },
   {
     name: "close to the highest streams_max",
-    cluster: { streams: 180_001n, streamsMax: 200_000n },
+    cluster: { streams: 1_800_001n, streamsMax: 2_000_000n },
     expected: [
-      "warning: The cluster has 180,001 streams, and streams_max is 200,000: soon no stream can be created | " +
+      "warning: The cluster has 1,800,001 streams, and streams_max is 2,000,000: soon no stream can be created | " +
         "Delete streams that you don't need, or use a second cluster: this limit can't be raised",
     ],
   },
@@ -86,7 +86,7 @@ const cases: readonly Case[] = [
     cluster: { streams: 20n, streamsMax: 20n },
     expected: [
       "warning: The cluster has 20 streams, and streams_max is 20: no stream can be created | " +
-        "Delete streams that you don't need, or raise the limit on all nodes, up to 200000",
+        "Delete streams that you don't need, or raise the limit on all nodes, up to 2000000 if their memory and inodes allow",
     ],
   },
   {

@@ -84,7 +84,7 @@ export async function listenForPeers(options: ClusterNodeOptions): Promise<Liste
 
 function servicesOf(
   current: CurrentStage,
-  { host: { clock }, health, loopDelay, turns }: ClusterNodeOptions,
+  { host: { clock }, health, loopDelay, turns, capacity }: ClusterNodeOptions,
 ): Pick<
   PeerPortOptions,
   "health" | "members" | "sessions" | "copies" | "raiseEpochs" | "systemStreams" | "proposals" | "ends" | "logEnds"
@@ -98,6 +98,7 @@ function servicesOf(
         loopDelayMs: loopDelay.standingMs,
         activeClients: turns.clients.local(clock.monotonicMs()),
         placedEnd: current.serving?.reconciler.placedEnd,
+        room: capacity.room(),
       },
     members: () => current.joining?.membership,
     sessions: () => current.replicating?.network.sessions,

@@ -21,6 +21,7 @@ import type { ArchiveView } from "../../routing/archive-view.ts";
 import type { ServerHealth } from "../../routing/cluster-view.ts";
 import type { Admission } from "../../stream/admission.ts";
 import type { AgreedClock } from "../../stream/agreed-clock.ts";
+import type { StreamCapacity } from "../../stream/capacity.ts";
 
 export interface ClusterNodeOptions {
   readonly host: Host;
@@ -51,6 +52,7 @@ export interface ClusterNodeOptions {
   readonly loopDelay: LoopDelay;
   readonly turns: Turns;
   readonly admission: Admission;
+  readonly capacity: StreamCapacity;
   readonly createOnAppend: boolean;
   /** Undefined if this node has no archive. */
   readonly archive?: ArchiveView | undefined;

@@ -9,7 +9,7 @@ import { systemHash } from "../../host/hash.ts";
 import { isShortLived } from "../../model/lifetime.ts";
 import { repairStep } from "../../model/repair-advice.ts";
 import { askCopies } from "../../peer/copies.ts";
-import { askActiveClients, askClock, askLoopDelay } from "../../peer/health.ts";
+import { askActiveClients, askClock, askLoopDelay, askRoom } from "../../peer/health.ts";
 import { PeerNetwork } from "../../peer/peer-network.ts";
 import { loadsOf } from "../../placement/place.ts";
 import { Placer } from "../../placement/placer.ts";
@@ -114,6 +114,10 @@ export async function startReplication(joined: Joined): Promise<Replicating> {
   options.admission.follow({
     ids: otherVoters,
     askDelayMs: (peer) => joined.others.ask(peer, (transport) => askLoopDelay(transport, peer)),
+  });
+  options.capacity.follow({
+    ids: otherVoters,
+    ask: (peer) => joined.others.ask(peer, (transport) => askRoom(transport, peer)),
   });
   options.time.follow({
     self: node,

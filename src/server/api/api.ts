@@ -59,6 +59,8 @@ export interface ApiOptions {
   /** The current state of the node, read for each call: the port may open before the streams do. */
   readonly state: () => NodeState;
   readonly limits: Limits;
+  /** Default: that of `limits`. */
+  readonly streamsMax?: () => number;
   readonly budgets: MemoryBudgets;
   /** Settings of streams that are created by their first append. If absent, appends don't create streams. */
   readonly newStreamSettings?: StreamSettings | undefined;
@@ -128,6 +130,8 @@ export interface Api {
   serve(exchange: Exchange): void;
   /** Audits a request that the peer port rejected because of its sender. */
   peerDenied(exchange: Exchange, failure: ConnectError): void;
+  /** Lowers the memory that callers may hold. They keep what they have. */
+  shrink(budgets: MemoryBudgets & Pick<ApiSettings, "requestBodiesMaxBytes">): void;
   /** From now on, responses ask their clients to reconnect. All calls are still served. */
   askAllToReconnect(): void;
   /** Stops listening, sends the last frame of each tail, and serves connected clients until they have left. */
@@ -177,6 +181,7 @@ export function createApi(options: ApiOptions): Api {
   const api: ApiContext = {
     state: options.state,
     limits,
+    streamsMax: options.streamsMax ?? (() => limits.streamsMax),
     random: options.random,
     newStreamSettings: options.newStreamSettings,
     clock,
@@ -267,6 +272,12 @@ export function createApi(options: ApiOptions): Api {
       listener(exchange);
     },
     peerDenied: (exchange, failure) => audit.peerDenied(exchange, failure),
+    shrink({ requestBodiesMaxBytes, answersMaxBytes, unsentMaxBytes, callsMaxBytes }) {
+      fronts.bodyMemory.shrink(requestBodiesMaxBytes);
+      fronts.responseMemory.shrink(answersMaxBytes);
+      fronts.unsent.shrink(unsentMaxBytes);
+      clients.shrink(callsMaxBytes);
+    },
     askAllToReconnect: () => port.askAllToReconnect(),
     dismissClients,
     async close({ drainMaxMs = settings.drainGraceMs, answerMaxMs = 0, closeMaxMs, giveUp = () => {} } = {}) {

@@ -57,6 +57,8 @@ export interface Consumers {
 export interface ApiContext extends Consumers {
   readonly state: () => NodeState;
   readonly limits: Limits;
+  /** `limits.streamsMax`, or less for lack of memory or inodes. */
+  readonly streamsMax: () => number;
   /** Settings of streams that are created by their first append. Undefined if appends don't create streams. */
   readonly newStreamSettings: StreamSettings | undefined;
   readonly clock: Clock;

@@ -21,7 +21,7 @@ interface Waiting {
  *   client is served next: the queue before it may be a burst of clients that will all stall.
  */
 export class ResponseLane {
-  readonly #maxBytes: number;
+  #maxBytes: number;
   readonly #clock: Clock;
   readonly #held = new Map<Call, number>();
   readonly #clientBytes = new Map<string, number>();
@@ -45,6 +45,10 @@ export class ResponseLane {
     if (this.#waiting.size === 0) return 0;
     const [[first] = []] = this.#waiting.values();
     return first?.bytes ?? 0;
+  }
+
+  shrink(maxBytes: number): void {
+    this.#maxBytes = maxBytes;
   }
 
   heldBy(call: Call): number {

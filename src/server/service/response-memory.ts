@@ -38,7 +38,7 @@ interface Reservation {
 }
 
 export class ResponseMemory {
-  readonly #maxBytes: number;
+  #maxBytes: number;
   readonly #clock: Clock;
   readonly #first: Lanes;
   readonly #large: Lanes;
@@ -61,6 +61,14 @@ export class ResponseMemory {
       (sum, { main, express }) => sum + main.bytes + express.bytes,
       0,
     );
+  }
+
+  shrink(maxBytes: number): void {
+    this.#maxBytes = maxBytes;
+    for (const { main, express } of [this.#first, this.#large, this.#forwarded]) {
+      main.shrink(maxBytes);
+      express.shrink(maxBytes / 8);
+    }
   }
 
   /**

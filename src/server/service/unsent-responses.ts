@@ -17,7 +17,7 @@ interface Client {
  * their size is known, so they can't wait: the client that holds the most loses its oldest ones.
  */
 export class UnsentResponses {
-  readonly #maxBytes: number;
+  #maxBytes: number;
   readonly #clients = new Map<string, Client>();
   readonly #owners = new WeakMap<Channel, Client>();
   #bytes = 0;
@@ -26,6 +26,10 @@ export class UnsentResponses {
   /** @param allocated Called with the size of responses that have become garbage. */
   constructor(maxBytes: number, allocated?: (bytes: number) => void) {
     this.#allocated = allocated;
+    this.#maxBytes = maxBytes;
+  }
+
+  shrink(maxBytes: number): void {
     this.#maxBytes = maxBytes;
   }
 

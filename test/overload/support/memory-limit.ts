@@ -9,14 +9,13 @@ export interface MemoryLimit extends Disposable {
   readonly isEnforced: boolean;
 }
 
-let groupCount = 0;
-
 /** A control group inside this process's own, or else an imitation of one in `folder`, which `needsMounts`. */
 export function memoryLimit(bytes: number, folder: string): MemoryLimit {
   const own = /^\d+:memory:(.*)$/m.exec(fs.readFileSync("/proc/self/cgroup", "utf8"))?.[1];
-  const group = `/sys/fs/cgroup/memory${own}/tailrace-test-${process.pid}-${groupCount++}`;
+  // A run that was interrupted leaves its group, and the next run on the folder reuses it.
+  const group = `/sys/fs/cgroup/memory${own}/tailrace-test${path.resolve(folder).replaceAll("/", "-")}`;
   try {
-    fs.mkdirSync(group);
+    if (!fs.existsSync(group)) fs.mkdirSync(group);
     fs.writeFileSync(`${group}/memory.limit_in_bytes`, String(bytes));
     const wrapper = ["sh", "-c", 'echo $$ > "$0/cgroup.procs" && exec "$@"', group];
     return { wrapper, isEnforced: true, [Symbol.dispose]: () => fs.rmdirSync(group) };

@@ -64,7 +64,7 @@ export class ClientLimits {
   readonly #connected = new Set<ClientUsage>();
   /** Caches `networkOf`. */
   readonly #networks = new RecentValues<string>(clientsMax);
-  readonly #callsMaxBytes: number;
+  #callsMaxBytes: number;
   #callsBytes = 0;
   /** The part of `#callsBytes` that waits for the check of a token or the node's start: in total, and by network. */
   #uncheckedBytes = 0;
@@ -77,6 +77,10 @@ export class ClientLimits {
     this.#callers = callers;
     this.#proxies = proxies;
     this.#failedLogins = new FailedLogins(clock, limits.clientRequestsMaxPerS);
+  }
+
+  shrink(callsMaxBytes: number): void {
+    this.#callsMaxBytes = callsMaxBytes;
   }
 
   /** Counts a connection. Connections of trusted proxies carry many clients, so the port shares them out. */

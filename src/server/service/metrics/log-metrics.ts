@@ -2,17 +2,20 @@
  * Metrics of the log. They are read at each scrape, so they add no cost to an append.
  * @module
  */
+
 import type { Registry } from "prom-client";
 import { type Distribution, scrapedMetrics } from "../../../metrics/scraped-metrics.ts";
 import type { Limits } from "../../../model/limits.ts";
 import type { LogMetrics, ScrubMetrics } from "../../../replica/types.ts";
+import type { StreamCapacity } from "../../../stream/capacity.ts";
 
 /** The sources of a data folder's metrics. */
 export interface LogSources {
   readonly folder: { readonly metrics: LogMetrics; readonly journalCorruption: string | undefined };
   readonly scrubber: { readonly metrics: ScrubMetrics };
   readonly streams: { readonly count: number; readonly storedBytes: number };
-  readonly limits: Pick<Limits, "streamsMax" | "storedMaxBytes" | "appendQueueMaxBytes">;
+  readonly limits: Pick<Limits, "storedMaxBytes" | "appendQueueMaxBytes">;
+  readonly capacity: Pick<StreamCapacity, "limit">;
   readonly syncSeconds: Distribution;
 }
 
@@ -79,7 +82,7 @@ export function registerLogMetrics(registry: Registry, sources: LogSources): voi
   gauge("tailrace_disk_reserve_bytes", "The limit free_space_reserve", () => log().reserveBytes);
   gauge("tailrace_disk_size_bytes", "Size of the volume of the data folder", () => log().volumeBytes);
   gauge("tailrace_streams", "Streams on this node", () => streams.count);
-  gauge("tailrace_streams_max", "The limit streams_max", () => limits.streamsMax);
+  gauge("tailrace_streams_max", "The limit streams_max", () => sources.capacity.limit().streamsMax);
   gauge("tailrace_stored_bytes", "Stored bytes of all streams", () => streams.storedBytes);
   const maxHelp = "The limit stored_max_bytes, above which appends are rejected, or 0 if there is no limit";
   gauge("tailrace_stored_max_bytes", maxHelp, () => limits.storedMaxBytes);

@@ -194,7 +194,7 @@ function purposeOf(namesMax: number): { isDiscovery: boolean } {
 
 function messageOf(api: ApiContext, status: ClusterStatus) {
   return {
-    cluster: clusterMessage(status, api.limits.streamsMax),
+    cluster: clusterMessage(status, api.streamsMax()),
     servers: status.servers.map((server) => serverMessage(server, status)),
   };
 }

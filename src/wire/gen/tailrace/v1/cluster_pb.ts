@@ -103,7 +103,7 @@ export type Cluster = Message<"tailrace.v1.Cluster"> & {
   underReplicatedStreams: string[];
 
   /**
-   * The called node's limit `streams_max`. 0 if its version doesn't report it.
+   * The called node's limit `streams_max`, or less if a voter lacks memory or inodes. 0 if its version doesn't report it.
    *
    * @generated from field: uint64 streams_max = 12;
    */

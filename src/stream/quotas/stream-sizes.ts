@@ -6,9 +6,13 @@
  */
 import { PackedRows } from "../../base/packed-rows.ts";
 import { writeVarint } from "../../base/varint.ts";
-import type { CopyFacts } from "../types.ts";
 
-export type Copy = Pick<CopyFacts, "commit" | "storedBytes" | "leadingTerm">;
+/** The part of `CopyFacts` that quotas use. */
+export interface Copy {
+  readonly commit: { readonly index: number };
+  readonly storedBytes: number;
+  readonly leadingTerm: number | undefined;
+}
 
 /** The size of one copy. `bytes` and `endIndex` include the appends that are admitted, but not yet committed. */
 export interface SizeReport {

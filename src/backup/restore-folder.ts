@@ -136,7 +136,11 @@ async function writeFolder(
     { hash: systemHash, nowMicros, clusterId },
   );
   const first = await writeCatalogue(disk, folder, { hash: systemHash, checkpoint, logNumber: 1 });
-  await writeDraft(disk, folder, systemHash, { id, logs: [first, ...placed] });
+  await writeDraft(disk, folder, systemHash, {
+    id,
+    logs: [first, ...placed],
+    packs: facts.features.includes("packed_streams"),
+  });
   await exchange(disk, folder, async () => {});
   // The empty file `policy` makes the node reject unknown callers even before it has read the access policy.
   if (facts.policy !== undefined) await touch(disk, `${folder}/policy`);

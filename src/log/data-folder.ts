@@ -2,14 +2,14 @@
  * The data folder of a node: the journal, and the logs that share it (docs/internals/format.md, "The data folder").
  *
  * - A lock ensures that only one process has the folder open.
- * - The journal is written in *frames* of records. Each journal file begins with a *snapshot* of all groups.
+ * - The journal is written in *frames* of records. Each journal file begins with a *snapshot* of the *listed* logs.
+ *   The others are *packed* into a table (`folder-logs.ts`).
  * - A change is committed by its journal record, and then applied to the files. Files that no record refers to are
  *   leftovers.
  * @module
  */
 
 import { assert, present } from "../base/assert.ts";
-import { IdRows } from "../base/id-rows.ts";
 import { Semaphore } from "../base/semaphore.ts";
 import type { Clock } from "../host/clock.ts";
 import type { Disk, FolderLock } from "../host/disk.ts";
@@ -18,43 +18,37 @@ import type { Random } from "../host/random.ts";
 import { BatchKind } from "../model/batch.ts";
 import { DataFolderError, DiskError, NoSpaceError } from "../model/disk-errors.ts";
 import { limitExceeded, TailraceError } from "../model/errors.ts";
+import { metaGroup } from "../model/stream-name.ts";
 import { FileHandles } from "./disk/file-handles.ts";
 import { FreeSpaceWatch } from "./disk/free-space-watch.ts";
+import { FolderLogs } from "./folder-logs.ts";
 import { checkpointPayload } from "./format/batch-writer.ts";
-import { digestBytes, frameHeader, noteMaxBytes, RecordKind } from "./format/format.ts";
+import { digestBytes, noteMaxBytes, RecordKind } from "./format/format.ts";
 import { type FrameBuilder, recordBytes } from "./format/frame-writer.ts";
-import { JournaledLog } from "./group-log.ts";
+import type { JournaledLog } from "./group-log.ts";
 import { Journal, type JournalHost } from "./journal/journal.ts";
 import { type CorruptFrame, findCorruptFrame } from "./journal/journal-check.ts";
 import { removeJournalIndex, type StoppedJournal, writeJournalIndex } from "./journal/journal-index.ts";
 import { JournalPurge } from "./journal-purge.ts";
 import { JournalReclamation } from "./journal-reclamation.ts";
-import { removeGroup, removeLeftovers, removeLog } from "./recovery/leftovers.ts";
+import { Packing } from "./packing.ts";
+import { groupsWithFolder, removeGroup, removeLeftovers, removeLog } from "./recovery/leftovers.ts";
 import { LogQuarantine, type OnQuarantined } from "./recovery/log-quarantine.ts";
 import { recoverLogs } from "./recovery/recovery.ts";
 import { type OpenedRing, openRing } from "./recovery/ring-open.ts";
 import { StartRecords } from "./recovery/start-records.ts";
 import { FolderSyncs, noSyncs } from "./segments/folder-syncs.ts";
 import { IndexMemory } from "./segments/index-memory.ts";
-import { Segments } from "./segments/segments.ts";
 import { ActiveLogs } from "./state/active-logs.ts";
 import { FlushedPositions } from "./state/flushed-positions.ts";
-import { newGroupState, type SegmentPosition, stateBytes, writeState } from "./state/group-state.ts";
-import { groupStateOf, isFlushed, type LogState, logStateOf } from "./state/log-state.ts";
+import { newGroupState, type SegmentPosition, stateBytes } from "./state/group-state.ts";
+import { isFlushed, type LogState, logStateOf } from "./state/log-state.ts";
 import type { LogOptions } from "./state/settings.ts";
-import type {
-  DataFolder,
-  GroupLog,
-  LogFacts,
-  LogMetrics,
-  NewGroup,
-  RecoveryReport,
-  SegmentSize,
-} from "./state/types.ts";
+import type { DataFolder, GroupLog, LogFacts, LogMetrics, NewGroup, RecoveryReport } from "./state/types.ts";
 import { UnflushedBatches } from "./state/unflushed.ts";
 import type { LogContext, LogCounters } from "./write/context.ts";
 import { addRecords, writeUrgent } from "./write/log-records.ts";
-import { writeNextGeneration, writeRebuiltLog } from "./write/rebuilt-log.ts";
+import { writeRebuiltLog } from "./write/rebuilt-log.ts";
 
 /** Dependencies and settings of a data folder. */
 export interface DataFolderOptions {
@@ -135,16 +129,15 @@ class OpenFolder implements RepairableFolder, JournalHost {
   readonly #ring: OpenedRing;
   readonly #journal: Journal;
   readonly #context: LogContext;
-  readonly #logs = new Map<number, JournaledLog>();
-  readonly #ids = new IdRows();
+  readonly #logs: FolderLogs;
+  readonly #packing: Packing;
   readonly #commitListeners = new Set<(group: number) => void>();
   readonly #freeSpace: FreeSpaceWatch;
-  #neededAtCheck = { bytes: 0, appendedBytes: 0 };
+  #neededAtCheck = { bytes: 0, appendedBytes: 0, inodes: 0 };
   readonly #reclamation: JournalReclamation;
   readonly #purge: JournalPurge;
   readonly #quarantine: LogQuarantine;
-  readonly flushedPositions = new FlushedPositions((group) => this.#logs.get(group)?.state);
-  #snapshotBytes = 0;
+  readonly flushedPositions = new FlushedPositions((group) => this.#logs.loaded.get(group)?.state);
   /** Size of the state that last didn't fit into the snapshot. */
   #rejectedStateBytes: number | undefined;
   #fail: (error: Error) => void = () => {};
@@ -184,11 +177,12 @@ class OpenFolder implements RepairableFolder, JournalHost {
     this.#freeSpace.onCheck = () => {
       // Elections and trims go through the journal. If appends took its space, nothing could free the disk again.
       const journalBytes = settings.freeSpaceReserve > 0 ? this.#journal.unallocatedBytes : 0;
-      const bytes = activeLogs.unflushedBytes + journalBytes;
+      const { inodes, bytes: packingBytes } = this.#neededToPack();
+      const bytes = activeLogs.unflushedBytes + journalBytes + packingBytes;
       // Count from the start of the check, because its result may miss any write after that.
       const { appendedBytes } = counters;
       return () => {
-        this.#neededAtCheck = { bytes, appendedBytes };
+        this.#neededAtCheck = { bytes, appendedBytes, inodes };
       };
     };
     this.#context = {
@@ -199,6 +193,8 @@ class OpenFolder implements RepairableFolder, JournalHost {
       counters,
       failed,
       activeLogs,
+      listings: () => this.#packing,
+      isPacking: () => this.#packing.isAllowed,
       handles: new FileHandles(disk, settings.segmentHandles),
       indexes: new IndexMemory(settings.indexMemoryBytes),
       // rule flushes-at-once: at most two flushes sync concurrently, however many are waiting
@@ -218,7 +214,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
         this.#journal.writeFlushedPositionsSoon();
       },
       snapshotGrew: (bytes) => {
-        this.#snapshotBytes += bytes;
+        this.#logs.listedBytes += bytes;
       },
       committed: (group) => {
         for (const listener of this.#commitListeners) listener(group);
@@ -226,7 +222,9 @@ class OpenFolder implements RepairableFolder, JournalHost {
       corrupted: (group, why) => options.onCorruption?.(group, why),
       discarded: (group, range) => options.onDiscarded?.(group, range),
     };
-    this.#reclamation = new JournalReclamation(this.#context, this.#logs);
+    this.#logs = new FolderLogs(this.#context);
+    this.#packing = new Packing(this.#context, this.#logs, ring.place);
+    this.#reclamation = new JournalReclamation(this.#context, this.#logs.loaded);
     this.#purge = new JournalPurge(this.#context, this.#reclamation, { isNew: ring.kind === "created" });
     this.#quarantine = new LogQuarantine(disk, path, options.onQuarantined);
     this.report = {
@@ -253,6 +251,8 @@ class OpenFolder implements RepairableFolder, JournalHost {
       appendedBatches: 0,
       appendedBytes: 0,
       queuedBytes: 0,
+      packings: 0,
+      packedLogs: 0,
     };
     const ring = await openRing({ ...options, syncs });
     const folder = new OpenFolder(options, lock, ring, counters);
@@ -268,7 +268,22 @@ class OpenFolder implements RepairableFolder, JournalHost {
   }
 
   get corruptLogs(): number {
-    return this.#context.activeLogs.corruptCount;
+    return this.#context.activeLogs.corruptCount + this.#logs.lostCount;
+  }
+
+  corruptGroups(): Iterable<number> {
+    return this.#logs.corruptGroups();
+  }
+
+  get availableInodes(): number | undefined {
+    // Begins a check if one is due.
+    void this.noSpace;
+    const { freeInodes } = this.#freeSpace;
+    return freeInodes === undefined ? undefined : Math.max(freeInodes - this.#neededAtCheck.inodes, 0);
+  }
+
+  allowPacking(staysListed: (group: number) => boolean): void {
+    this.#packing.allow(staysListed);
   }
 
   get metrics(): LogMetrics {
@@ -281,7 +296,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
       ringBytesUsed: this.#journal.usedBytes,
       ringBytesMax: this.#journal.maxBytes,
       ringWaits: this.#journal.timesWaited,
-      corruptLogs: activeLogs.corruptCount,
+      corruptLogs: this.corruptLogs,
       isFull: this.noSpace !== undefined,
       ...this.#freeSpace.usage(this.#neededBytes()),
     };
@@ -293,19 +308,19 @@ class OpenFolder implements RepairableFolder, JournalHost {
 
   get isSnapshotFull(): boolean {
     const bytes = this.#rejectedStateBytes;
-    return bytes !== undefined && this.#snapshotBytes + bytes > this.#snapshotMaxBytes;
+    return bytes !== undefined && !this.#packing.isAllowed && this.#logs.usedBytes + bytes > this.#logs.roomBytes;
   }
 
-  *groups(startId = 0): Iterable<number> {
-    for (let id = this.#ids.next(startId); id !== undefined; id = this.#ids.next(id + 1)) yield id;
+  groups(startId = 0): Iterable<number> {
+    return this.#logs.groups(startId);
   }
 
   get groupCount(): number {
-    return this.#ids.size;
+    return this.#logs.count;
   }
 
   peek(group: number): LogFacts | undefined {
-    return this.#logs.get(group);
+    return this.#logs.peek(group);
   }
 
   log(group: number): GroupLog | undefined {
@@ -318,19 +333,20 @@ class OpenFolder implements RepairableFolder, JournalHost {
   }
 
   create(group: NewGroup): { log: GroupLog; made: Promise<void> } {
-    assert(!this.#logs.has(group.group), `group ${group.group} exists already`);
+    assert(this.peek(group.group) === undefined, `group ${group.group} exists already`);
     assert(group.note.length <= noteMaxBytes, `the note of group ${group.group} is too long`);
     const groupState = newGroupState(group.startOffset, group.note, group.vote);
-    this.#checkSnapshotLimit(recordBytes(stateBytes(groupState)));
     const state = logStateOf(group.group, firstLogNumber, groupState, new UnflushedBatches(0));
-    const log = this.#add(state, []);
+    if (this.#packing.isAllowed) state.listing = "new";
+    else this.#checkSnapshotLimit(recordBytes(stateBytes(groupState)));
+    const log = this.#logs.add(state, []);
     const payload = checkpointPayload(0, new Uint8Array(digestBytes), group.checkpointState);
     // rule folder-comes-with-flush: creating a stream costs a single journal sync. The first flush creates its folder
     const made = log
       .make({ kind: BatchKind.checkpoint, payload, recordCount: 0 }, group.appendTimeMicros)
       .then(() => {})
       .catch((error: unknown) => {
-        this.#drop(log);
+        this.#logs.drop(log);
         throw error;
       });
     return { log, made };
@@ -366,11 +382,12 @@ class OpenFolder implements RepairableFolder, JournalHost {
     let log: GroupLog;
     try {
       await old.close(new TailraceError("not_ready", words, { fate: "nothing_written" }));
+      if (!this.#packing.admit(old.state)) await this.#packing.waitForRoom(old.state);
       if (quarantines) await this.#quarantine.prepare(group.group, logNumber, await this.#readUnflushed(old.state));
       log = await writeRebuiltLog(this.#context, old.state, group, (state) => {
         // Replace the log before any other code runs. Otherwise the journal's next snapshot would contain the old log.
-        this.#drop(old);
-        return this.#add(state, []);
+        this.#logs.drop(old);
+        return this.#logs.add(state, []);
       });
     } catch (error) {
       old.reopen();
@@ -403,7 +420,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
   }
 
   async nextGeneration(group: number): Promise<void> {
-    await writeNextGeneration({ state: this.#existing(group).state, context: this.#context });
+    await this.#existing(group).nextGeneration();
   }
 
   get path(): string {
@@ -411,7 +428,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
   }
 
   get journalCorruption(): string | undefined {
-    return this.#corruptFrame?.isNeeded() ? this.#corruptFrame.location : undefined;
+    return this.#corruptFrame?.isNeeded() ? this.#corruptFrame.location : this.#packing.corruption;
   }
 
   async checkJournal(pace?: (bytes: number) => Promise<void>): Promise<string | undefined> {
@@ -421,6 +438,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
       firstFrames: () => this.#journal.firstFrames,
       isClosing: () => this.#closing !== undefined,
     });
+    if (this.#closing === undefined) await this.#packing.checkTable(pace);
     return this.journalCorruption;
   }
 
@@ -434,20 +452,11 @@ class OpenFolder implements RepairableFolder, JournalHost {
   }
 
   snapshotBytes(): number {
-    let bytes = 0;
-    for (const { state } of this.#logs.values()) bytes += recordBytes(stateBytes(state));
-    return bytes;
+    return this.#logs.snapshotBytes();
   }
 
   writeSnapshot(frame: FrameBuilder): void {
-    for (const { state } of this.#logs.values()) {
-      // rule snapshot-has-unflushed-groups: a group that was never flushed exists only in the journal, so the snapshot
-      // must include it
-      if (!isJournaled(state)) continue;
-      const group = groupStateOf(state);
-      const at = frame.add(RecordKind.state, state.group, state.logNumber, stateBytes(group));
-      writeState(frame.bytes, at, group);
-    }
+    this.#logs.writeSnapshot(frame);
   }
 
   async reclaimFile(slot: number): Promise<void> {
@@ -460,6 +469,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
 
   frameWritten(): void {
     this.#reclamation.step();
+    this.#packing.step();
   }
 
   async #recover(): Promise<void> {
@@ -468,11 +478,14 @@ class OpenFolder implements RepairableFolder, JournalHost {
     const { replayed, kind } = this.#ring;
     const counts = this.#context.counters.syncs;
     const { groupsFolder } = this.#context;
+    const [withFolder] = await Promise.all([groupsWithFolder(disk, path), this.#packing.load(replayed)]);
+    const folders = this.#logs.matchFolders(withFolder, replayed.groups);
     const recovered = await recoverLogs({
       disk,
       hash,
       groupsFolder,
       replayed,
+      folders,
       read,
       clean: kind === "clean",
       quarantine: this.#quarantine,
@@ -480,9 +493,10 @@ class OpenFolder implements RepairableFolder, JournalHost {
       progress,
     });
     counts.other += recovered.syncs;
-    for (const found of recovered.logs) this.#add(found.state, found.segments);
+    for (const found of recovered.logs) this.#logs.add(found.state, found.segments);
     // Free the replayed state, which the logs no longer need.
     replayed.groups.clear();
+    replayed.gone.clear();
     // rule remove-index-before-writing: if the next frame were lost, a leftover index would look valid again, and
     // recovery would miss all later frames
     counts.folder += await removeJournalIndex(disk, this.#ring.place.folder);
@@ -491,46 +505,26 @@ class OpenFolder implements RepairableFolder, JournalHost {
     await this.#journal.open(new StartRecords(kind === "recovered" ? recovered.logs : []));
     this.report = {
       ...this.report,
-      groups: recovered.logs.length,
+      groups: this.#logs.count,
       unflushedBatches: recovered.logs.reduce((sum, { state }) => sum + state.unflushed.count, 0),
       keptBytes: recovered.keptBytes,
       truncatedBytes: recovered.truncatedBytes,
       droppedBatches: recovered.droppedBatches,
     };
-    await removeLeftovers(disk, path, (group) => needsFiles(this.#logs.get(group)));
+    const leftovers = [...folders].filter((group) => !needsFiles(this.#logs.loaded.get(group)));
+    await removeLeftovers(disk, path, leftovers);
+    await this.#packing.removeOtherTables();
+    if (this.#logs.table) this.allowPacking((group) => group === metaGroup);
   }
 
   #existing(group: number): JournaledLog {
     return present(this.#logs.get(group), `group ${group} does not exist`);
   }
 
-  #add(state: LogState, segments: readonly SegmentSize[]): JournaledLog {
-    const folder = `${this.#context.groupsFolder}/${state.group}/${state.logNumber}`;
-    const log = new JournaledLog(state, new Segments(state.group, folder, segments, this.#context), this.#context);
-    this.#logs.set(state.group, log);
-    this.#ids.add(state.group);
-    this.#snapshotBytes += recordBytes(stateBytes(state));
-    return log;
-  }
-
-  #drop(log: JournaledLog): void {
-    if (this.#logs.get(log.group) !== log) return;
-    this.#logs.delete(log.group);
-    this.#ids.delete(log.group);
-    log.removed();
-    // rule forget-lost-position: the group's next log must not inherit this log's flushed position
-    this.flushedPositions.forget(log.group);
-    this.#snapshotBytes -= recordBytes(stateBytes(log.state));
-  }
-
-  /** Limits the number of groups: the journal's snapshot must fit into a quarter of a file. */
-  get #snapshotMaxBytes(): number {
-    return Math.floor(this.#context.settings.journalFileBytes / 4) - frameHeader.bytes;
-  }
-
+  /** Without packing, the snapshot limits the number of groups. */
   #checkSnapshotLimit(bytes: number): void {
-    const value = this.#snapshotMaxBytes;
-    const actual = this.#snapshotBytes + bytes;
+    const value = this.#logs.roomBytes;
+    const actual = this.#logs.usedBytes + bytes;
     if (actual <= value) return;
     this.#rejectedStateBytes = bytes;
     const limit = { name: "journal_snapshot_max_bytes", value, actual };
@@ -549,8 +543,20 @@ class OpenFolder implements RepairableFolder, JournalHost {
     const add = (frame: FrameBuilder) => addRecords(frame, log.state, [{ kind: RecordKind.gone, bodyBytes: 0 }]);
     return writeUrgent(this.#journal, add, () => {
       // rule drop-group-at-once: if the drop came any later, the journal's next snapshot could bring the group back
-      this.#drop(log);
+      this.#logs.drop(log);
+      this.#logs.deleteRow(log.group);
     });
+  }
+
+  /**
+   * What a full node needs to keep packing and deleting: folders for the logs that have none, another table, and another
+   * copy of the catalogue, which is up to twice as large.
+   */
+  #neededToPack(): { bytes: number; inodes: number } {
+    if (!this.#packing.isAllowed) return { bytes: 0, inodes: 0 };
+    let inodes = 0;
+    for (const { segments } of this.#logs.loaded.values()) if (!segments.mayHaveFolder) inodes += inodesPerLog;
+    return { bytes: inodes * blockBytes + 3 * this.#logs.packed.rows.usedBytes, inodes };
   }
 
   /**
@@ -568,16 +574,20 @@ class OpenFolder implements RepairableFolder, JournalHost {
     this.#fail(error);
     // rule failure-ends-journal: later frames could record state that never reached the failed disk
     this.#journal.fail(error);
-    for (const log of this.#logs.values()) log.fail(error);
+    for (const log of this.#logs.loaded.values()) log.fail(error);
+    void this.#packing.stop(error);
   }
 
   async #close(): Promise<void> {
-    const logs = [...this.#logs.values()];
+    const logs = [...this.#logs.loaded.values()];
     this.#journal.stopDeferring();
     try {
-      await Promise.all([this.#purge.stop(), this.#reclamation.stop()]);
+      await Promise.all([this.#purge.stop(), this.#reclamation.stop(), this.#packing.stop(stopping())]);
       for (const log of logs) await log.idle();
       for (const log of logs) await log.segments.close();
+      // The last snapshot records the commit indexes of listed logs only.
+      for (const { state } of this.#logs.loaded.values())
+        if (state.committed > state.savedCommit) this.#logs.admit(state);
       // rule corruption-is-no-clean-stop: after a clean stop, the next startup would not scan the segments, and would
       // miss corruption that recovery found beyond the flushed position
       const isClean = !logs.some(({ isIncomplete }) => isIncomplete);
@@ -596,7 +606,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
   async #writeIndex(stopped: StoppedJournal | undefined): Promise<void> {
     // rule no-index-with-corruption: the corruption may be in the journal, where only a replay finds all of it
     if (!stopped || this.#context.activeLogs.corruptCount > 0) return;
-    const logs = [...this.#logs.values()].map(({ state }) => state);
+    const logs = [...this.#logs.loaded.values()].map(({ state }) => state);
     await writeJournalIndex(this.#ring.place, stopped, logs);
   }
 
@@ -617,14 +627,12 @@ function stopping(): TailraceError {
 
 /** Number of a group's first log. */
 const firstLogNumber = 1;
+/** Two folders and a segment. Each takes at least one block. */
+const inodesPerLog = 3;
+const blockBytes = 4096;
 
 /** Whether the files of a log must be kept, because the journal refers to them or the log is corrupt. */
 function needsFiles(log: JournaledLog | undefined): boolean {
   // rule keep-corrupt-logs: a repair may need the files of a corrupt log, even if no flush was ever recorded
   return log !== undefined && (isFlushed(log.state) || log.corruption !== undefined);
-}
-
-/** Whether the group is in the journal: its batch 0 is durable. */
-function isJournaled(state: LogState): boolean {
-  return state.durable.index > 0;
 }

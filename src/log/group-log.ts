@@ -1,20 +1,26 @@
 /**
  * The log of one group. Appends go to `write-queue.ts` and reads to `log-reader.ts`. Other changes, such as
  * truncations, run one at a time while nothing is being written (`change-lock.ts`).
+ *
+ * Recovery ignores packed logs. So such a log checks its files before its first use, and lists itself in the journal
+ * before its first change.
  * @module
  */
 
 import { Listeners } from "../base/listeners.ts";
+import { asError } from "../base/thrown.ts";
 import { type BatchHeader, BatchKind, type StoredBatch } from "../model/batch.ts";
-import type { TailraceError } from "../model/errors.ts";
-import { inDataFolder } from "./format/format.ts";
+import { TailraceError } from "../model/errors.ts";
+import { numberedNames } from "./disk/files.ts";
+import { inDataFolder, segmentName, smallSegmentBytes } from "./format/format.ts";
 import type { VerifiedBatch } from "./format/stored-batch.ts";
 import { ChainCheck, type CorruptBatch, firstCorruptBatch } from "./read/chain-check.ts";
 import { LogReader } from "./read/log-reader.ts";
 import { TermStarts } from "./read/term-starts.ts";
+import { listSegments } from "./segments/segment-files.ts";
 import type { Segments } from "./segments/segments.ts";
 import { CommitIndex } from "./state/commit-index.ts";
-import { corruptLog, unreadable } from "./state/corruption-errors.ts";
+import { corruptLog, lostByDisk, unreadable } from "./state/corruption-errors.ts";
 import type { SegmentPosition } from "./state/group-state.ts";
 import { type LogState, stateless } from "./state/log-state.ts";
 import type {
@@ -38,7 +44,9 @@ import { ChangeLock } from "./write/change-lock.ts";
 import type { LogContext } from "./write/context.ts";
 import { saveHardState } from "./write/hard-state.ts";
 import { installLog, truncateCorrupt, truncatePrefix, truncateSuffix } from "./write/log-changes.ts";
+import { listLog } from "./write/log-records.ts";
 import type { PendingAppend } from "./write/queued-appends.ts";
+import { writeNextGeneration } from "./write/rebuilt-log.ts";
 import { Rolling } from "./write/rolling.ts";
 import { repairLog } from "./write/segment-repair.ts";
 import { WriteQueue } from "./write/write-queue.ts";
@@ -63,8 +71,17 @@ export class JournaledLog implements GroupLog {
   #activeParts: ActiveParts | undefined;
   /** Created with the first write queue, and kept: it knows the limits and the age of the segment. */
   #knownRolling: Rolling | undefined;
-  /** Number of running calls of `flushAll`. */
-  #flushers = 0;
+  /** Number of running flushes, saves and scrubs. */
+  #users = 0;
+  /** False for a packed log until its files were compared with its row. */
+  #isChecked: boolean;
+  #checking: Promise<void> | undefined;
+  /** Set while writes wait for that check, for room in the journal's snapshots, or for the log's listing. */
+  #listing: Promise<void> | undefined;
+  /** Whether files may have been removed from the group's folders without a sync, or are yet to be removed. */
+  #hasRemovals: boolean;
+  /** The data folder has dropped these objects, and may have created others for the log. */
+  #isDropped = false;
   /** Corruption found by a read. Unlike corruption found by recovery, it can be repaired while the node runs. */
   #corruptionFromRead: string | undefined;
   /** Index of the batch at which a check found the digest chain broken. Its checksums may be right. */
@@ -76,17 +93,21 @@ export class JournaledLog implements GroupLog {
   #endRemoval: (() => void) | undefined;
   /** The most recent `save`. The journal writes saves in order. */
   #saving: Promise<void> | undefined;
+  #saves = 0;
   #hints: (Pick<LogState, "durable" | "base"> & { readonly hints: LogHints }) | undefined;
   #durableListeners: Listeners | undefined;
   #rolledBackListeners: Listeners | undefined;
   #commitListeners: Listeners | undefined;
   #corruptionListeners: Listeners | undefined;
 
-  constructor(state: LogState, segments: Segments, context: LogContext) {
+  constructor(state: LogState, segments: Segments, context: LogContext, hints?: LogHints) {
     this.state = state;
     this.segments = segments;
     this.#context = context;
     this.#commit = new CommitIndex(state, this);
+    this.#isChecked = state.listing !== "packed" || state.corruption !== undefined;
+    this.#hasRemovals = state.listing !== "packed" && (segments.mayHaveFolder || state.logNumber > 1);
+    this.#hints = hints && { hints, durable: state.durable, base: state.base };
     context.activeLogs.add(this);
     if (state.corruption !== undefined) this.#activeParts = this.#createParts();
   }
@@ -98,25 +119,34 @@ export class JournaledLog implements GroupLog {
   }
 
   get #rolling(): Rolling {
-    this.#knownRolling ??= new Rolling(this.state, this.segments, this.#context.clock);
+    this.#knownRolling ??= new Rolling(this.state, this.segments, this.#context.clock, this.#context.isPacking);
     return this.#knownRolling;
   }
 
   /** See `ActiveLogs`. */
   release(): boolean {
     const parts = this.#activeParts;
-    if (parts === undefined || parts.changeLock.isInUse || this.#flushers > 0 || this.corruption !== undefined)
+    if (parts === undefined || parts.changeLock.isInUse || this.#users > 0 || this.corruption !== undefined)
       return false;
     if (!parts.queue.retire()) return false;
     this.#activeParts = undefined;
     return true;
   }
 
+  /** Ends the use of a packed log's objects, unless something is running. Returns whether it did. */
+  retire(): boolean {
+    const isIdle = this.#users + this.#saves === 0 && this.#checking === undefined;
+    this.#isDropped = isIdle && (this.#activeParts === undefined || this.release());
+    return this.#isDropped;
+  }
+
   #createParts(): ActiveParts {
     const { state, segments } = this;
     const context = this.#context;
-    context.activeLogs.activated(this);
     const queue = new WriteQueue(state, segments, context, this.#rolling, this);
+    // rule dropped-log-rejects-use: two objects for one log would assign the same positions
+    if (this.#isDropped) queue.close(droppedLog(this.group));
+    if (!this.#isDropped) context.activeLogs.activated(this);
     const changeLock = new ChangeLock(queue, context, this);
     const reader = new LogReader(state, segments, context, queue);
     const terms = new TermStarts(state, segments, reader, queue);
@@ -126,7 +156,143 @@ export class JournaledLog implements GroupLog {
   /** Runs a read before or after a change of the log, never during one. */
   #read<T>(read: (parts: ActiveParts) => Promise<T>): Promise<T> {
     const parts = this.#active;
-    return parts.changeLock.read(() => read(parts));
+    return parts.changeLock.read(() => (this.#isChecked ? read(parts) : this.#readChecked(() => read(parts))));
+  }
+
+  /** Fails if the check finds corruption, even if the read would not: the log must not join Raft. */
+  async #readChecked<T>(read: () => Promise<T>): Promise<T> {
+    // rule check-before-read: otherwise a replica would vote and acknowledge for batches that it has lost
+    await this.#checkFiles();
+    if (this.corruption !== undefined) throw unreadable(this.group, this.corruption);
+    return await read();
+  }
+
+  /** Makes the check that a clean start makes of a listed log. */
+  #checkFiles(): Promise<void> {
+    this.#checking ??= this.#whyIncomplete()
+      .then((why) => {
+        this.#isChecked = true;
+        if (why !== undefined) this.#setCorruption(why);
+      })
+      .finally(() => {
+        this.#checking = undefined;
+      });
+    return this.#checking;
+  }
+
+  async #whyIncomplete(): Promise<string | undefined> {
+    const { group, base, flushed } = this.state;
+    const { folder } = this.segments;
+    const log = { group, folder, baseIndex: base.index, flushed, endIndex: flushed.end.index };
+    const [found] = await Promise.allSettled([listSegments(this.#context.disk, this.#context.hash, log)]);
+    // The files of a log that is being removed prove nothing.
+    const closedBy = this.#activeParts?.queue.closedBy;
+    if (closedBy) throw closedBy;
+    if (found.status === "rejected") {
+      const lost = lostByDisk(found.reason, inDataFolder(folder), group);
+      if (lost === undefined) throw found.reason;
+      return lost.why;
+    }
+    const { corruption, beyond } = found.value;
+    if (beyond === undefined) return corruption;
+    return `the journal is older than ${inDataFolder(folder)}/${segmentName(beyond)}`;
+  }
+
+  /** The write queue. It is held until the log may be written. */
+  get #queue(): WriteQueue {
+    // rule list-before-append: recovery reads neither the batches nor the segments of a packed log
+    if (!this.#isWritable) this.#list().catch(() => {});
+    return this.#active.queue;
+  }
+
+  get #isWritable(): boolean {
+    return this.state.listing === "listed" && this.#isChecked;
+  }
+
+  #list(): Promise<void> {
+    this.#listing ??= this.#holdUntilListed(this.#active);
+    return this.#listing;
+  }
+
+  async #holdUntilListed({ queue, changeLock }: ActiveParts): Promise<void> {
+    const { state } = this;
+    const listings = this.#context.listings();
+    queue.hold({ isListing: true });
+    try {
+      // rule check-before-write: a flush would fail for good, or leave a gap in a short file
+      await (this.#isChecked || queue.closedBy ? undefined : this.#checkFiles());
+      if (state.corruption !== undefined) queue.rejectQueued(corruptLog(state, "append to", state.corruption));
+      if (!queue.hasQueued && !changeLock.isChanging) return;
+      if (!queue.closedBy && !listings.admit(state)) await listings.waitForRoom(state);
+      // A state after the log's `gone` record would bring the log back.
+      if (queue.closedBy) throw queue.closedBy;
+      if (state.listing === "admitted") await this.#saved(listLog({ state, context: this.#context }));
+    } catch (error) {
+      queue.rejectQueued(asError(error));
+      throw error;
+    } finally {
+      this.#listing = undefined;
+      queue.release({ isListing: true });
+    }
+  }
+
+  /** Runs a change other than an append. */
+  #change(change: () => Promise<void>): Promise<void> {
+    return this.#active.changeLock.change(async () => {
+      // rule list-before-change: recovery finishes or undoes only the changes of listed logs
+      if (!this.#isWritable) await this.#list();
+      this.#hasRemovals = true;
+      await change();
+    });
+  }
+
+  /**
+   * Flushes the log, and makes the removals in its folders durable.
+   * @throws {NoSpaceError}
+   */
+  async prepareToPack(): Promise<void> {
+    // The log may still be being created.
+    if (this.state.durable.index === 0) await this.#activeParts?.changeLock.idle();
+    const { unflushed, corruption } = this.state;
+    if (corruption !== undefined || this.#activeParts?.queue.closedBy) return;
+    if (unflushed.count > 0) await this.flushAll({ isJoint: unflushed.bytes < smallSegmentBytes });
+    if (this.#isFlushedAndIdle) await this.segments.close();
+    if (!this.#hasRemovals || !this.#isFlushedAndIdle) return;
+    await this.#active.changeLock
+      .change(() => this.#syncRemovals())
+      .catch((error: unknown) => {
+        // The log is being removed.
+        if (!(error instanceof TailraceError)) throw error;
+      });
+  }
+
+  async #syncRemovals(): Promise<void> {
+    const { disk, folderSyncs, groupsFolder } = this.#context;
+    const groupFolder = `${groupsFolder}/${this.group}`;
+    // rule pack-without-leftovers: no start would remove the folder of a replaced log
+    if ((await numberedNames(disk, groupFolder)).join() !== `${this.state.logNumber}`) return;
+    // rule pack-after-removals: no start would remove the files that a power failure brings back
+    for (const folder of [this.segments.folder, groupFolder]) await folderSyncs.sync(folder);
+    this.#hasRemovals = false;
+  }
+
+  /** Whether a row can describe the log and its files. Reads may be running. */
+  get isAtRest(): boolean {
+    return this.#isFlushedAndIdle && !this.#hasRemovals;
+  }
+
+  get #isFlushedAndIdle(): boolean {
+    const { unflushed, flushed, openTruncation, corruption } = this.state;
+    if (unflushed.count > 0 || flushed.position === 0 || openTruncation || corruption !== undefined) return false;
+    // rule pack-after-saves: the row would lack a vote that is still being written
+    if (this.#saves > 0) return false;
+    if (this.#activeParts === undefined) return true;
+    const { queue, changeLock } = this.#activeParts;
+    return !(this.#listing || changeLock.isChanging || queue.hasQueued || queue.isWriting || queue.closedBy);
+  }
+
+  get isAttached(): boolean {
+    return this.state.machine !== stateless;
   }
 
   get group(): number {
@@ -204,6 +370,7 @@ export class JournaledLog implements GroupLog {
   detach(): void {
     this.state.machine = stateless;
     if (this.#knownRolling) this.#knownRolling.limits = undefined;
+    this.#context.listings().detached(this.group);
   }
 
   get hints(): LogHints | undefined {
@@ -213,7 +380,10 @@ export class JournaledLog implements GroupLog {
   }
 
   setHints(hints: LogHints): void {
+    const known = this.hints;
+    if (known?.flags === hints.flags && known.dueS === hints.dueS) return;
     this.#hints = { hints, durable: this.state.durable, base: this.state.base };
+    this.#context.listings().hintsChanged(this.state);
   }
 
   setSegmentLimits(limits: SegmentLimits | undefined): void {
@@ -221,11 +391,11 @@ export class JournaledLog implements GroupLog {
   }
 
   append(proposal: Proposal): Promise<AppendedBatch> {
-    return this.#active.queue.append(proposal);
+    return this.#queue.append(proposal);
   }
 
   appendStored(batch: VerifiedBatch, options: StoredAppendOptions = {}): Promise<AppendedBatch> {
-    return this.#active.queue.appendStored(batch, options);
+    return this.#queue.appendStored(batch, options);
   }
 
   whenDurable(index: number): Promise<void> {
@@ -234,17 +404,37 @@ export class JournaledLog implements GroupLog {
 
   /** Creates the log by writing batch 0. The journal record of that batch also registers the group. */
   make(batch0: Proposal, appendTimeMicros: number): Promise<AppendedBatch> {
-    const { queue, changeLock } = this.#active;
-    const made = queue.make(batch0, appendTimeMicros);
-    changeLock.creating(made);
+    this.#context.listings().admit(this.state);
+    const made = this.#queue.make(batch0, appendTimeMicros);
+    this.#active.changeLock.creating(made);
     return made;
   }
 
   async save(hardState: HardState): Promise<void> {
-    const rejection = this.#activeParts?.queue.closedBy ?? this.#context.rejection(1);
+    const rejection = this.#admitRecords();
     if (rejection) throw rejection;
-    this.#saving = saveHardState(this.state, this.#context, hardState);
-    await this.#saving;
+    await this.#saved(saveHardState(this.state, this.#context, hardState));
+  }
+
+  /** Returns the error if records can't be written now. They don't wait for room, because they must stay in order. */
+  #admitRecords(): Error | undefined {
+    const { state } = this;
+    if (this.#isDropped) return droppedLog(state.group);
+    const rejection = this.#activeParts?.queue.closedBy ?? this.#context.rejection(1);
+    if (rejection) return rejection;
+    const listings = this.#context.listings();
+    const isWaitingToBeMade = this.#listing !== undefined && state.durable.index === 0;
+    return isWaitingToBeMade || !listings.admit(state) ? listings.noRoom() : undefined;
+  }
+
+  #saved(saving: Promise<void>): Promise<void> {
+    const done = () => {
+      this.#saves -= 1;
+    };
+    this.#saving = saving;
+    this.#saves += 1;
+    saving.then(done, done);
+    return saving;
   }
 
   setCommit(index: number): void {
@@ -253,8 +443,10 @@ export class JournaledLog implements GroupLog {
 
   saveCommit(): void {
     const { state } = this;
+    if (state.committed <= state.savedCommit) return;
     // The record of a flushed position holds the commit index, which may be beyond that position.
-    if (state.committed > state.savedCommit) this.#context.flushedPositionMoved(state.group);
+    if (state.listing === "listed") this.#context.flushedPositionMoved(state.group);
+    else if (!this.#admitRecords()) void this.#saved(listLog({ state, context: this.#context }));
   }
 
   onDurable(listener: () => void): () => void {
@@ -349,8 +541,8 @@ export class JournaledLog implements GroupLog {
   }
 
   truncateSuffix(index: number, note?: Uint8Array): Promise<void> {
-    const { changeLock, queue } = this.#active;
-    return changeLock.change(async () => {
+    const { queue } = this.#active;
+    return this.#change(async () => {
       const endOffset = this.durableEnd.offset;
       this.#truncations += 1;
       await truncateSuffix(this.#parts, index, note);
@@ -367,7 +559,11 @@ export class JournaledLog implements GroupLog {
    * batches before it must be valid.
    */
   truncateCorrupt(to: SegmentPosition): Promise<void> {
-    return this.#active.changeLock.change(() => truncateCorrupt(this.#parts, to));
+    return this.#change(() => truncateCorrupt(this.#parts, to));
+  }
+
+  nextGeneration(): Promise<void> {
+    return this.#change(() => writeNextGeneration(this.#parts));
   }
 
   async selfCheck(checkpointIndex?: number): Promise<{ index: number } | undefined> {
@@ -387,6 +583,17 @@ export class JournaledLog implements GroupLog {
   }
 
   async *scrub(checkpointIndex: number): AsyncGenerator<number, boolean> {
+    this.#users += 1;
+    try {
+      if (this.#isChecked || this.#isDropped) return yield* this.#scrub(checkpointIndex);
+      await this.#active.changeLock.read(() => this.#checkFiles());
+      return this.corruption !== undefined || (yield* this.#scrub(checkpointIndex));
+    } finally {
+      this.#users -= 1;
+    }
+  }
+
+  async *#scrub(checkpointIndex: number): AsyncGenerator<number, boolean> {
     const { check, truncations } = await this.#read(async () => {
       const isDurable = checkpointIndex < this.durableEnd.index;
       const exists = isDurable && this.segmentSizes().some(({ firstIndex }) => firstIndex === checkpointIndex);
@@ -415,7 +622,7 @@ export class JournaledLog implements GroupLog {
 
   async repair(index: number, bytes: Uint8Array): Promise<{ belowIndex: number }> {
     let belowIndex = index;
-    await this.#active.changeLock.change(async () => {
+    await this.#change(async () => {
       this.rejectIfIncomplete("repair");
       belowIndex = await repairLog(this.#parts, index, bytes);
       // If there is more corruption, the next read finds it.
@@ -475,7 +682,7 @@ export class JournaledLog implements GroupLog {
       if (corruption !== undefined) throw corruptLog(this.state, "trim", corruption);
       await this.flushAll();
     }
-    await this.#active.changeLock.change(async () => {
+    await this.#change(async () => {
       const rejection = this.#context.rejection(1);
       if (rejection) throw rejection;
       await truncatePrefix(this.#parts, checkpointIndex);
@@ -484,7 +691,7 @@ export class JournaledLog implements GroupLog {
   }
 
   install(checkpoint: Uint8Array): Promise<void> {
-    return this.#active.changeLock.change(async () => {
+    return this.#change(async () => {
       this.#truncations += 1;
       await installLog(this.#parts, checkpoint);
       this.#brokenAt = undefined;
@@ -532,14 +739,14 @@ export class JournaledLog implements GroupLog {
    * Flushes all batches that are only in the journal. Does nothing if the log is being removed.
    * @throws {NoSpaceError}
    */
-  async flushAll(): Promise<void> {
+  async flushAll({ isJoint = false } = {}): Promise<void> {
     await this.#removal;
     const { queue } = this.#active;
-    this.#flushers += 1;
+    this.#users += 1;
     try {
-      await queue.flusher.flushAll(() => queue.closedBy === undefined);
+      await queue.flusher.flushAll(() => queue.closedBy === undefined, isJoint);
     } finally {
-      this.#flushers -= 1;
+      this.#users -= 1;
     }
   }
 
@@ -551,9 +758,10 @@ export class JournaledLog implements GroupLog {
     if (this.#activeParts === undefined) return;
     const { changeLock, queue } = this.#activeParts;
     await changeLock.idle();
-    while (changeLock.isChanging || queue.hasQueued || queue.isWriting) {
+    while (this.#listing || changeLock.isChanging || queue.hasQueued || queue.isWriting) {
       // Appends that arrive during a change are queued but not written.
-      if (changeLock.isChanging) await changeLock.idle();
+      if (this.#listing) await Promise.allSettled([this.#listing]);
+      else if (changeLock.isChanging) await changeLock.idle();
       else await (queue.isWriting ? queue.writesDone() : this.#context.journal.idle());
     }
     await this.#commit.idle();
@@ -582,11 +790,15 @@ export class JournaledLog implements GroupLog {
   }
 
   corrupted({ why }: TailraceError): void {
+    if (this.state.corruption !== undefined) return;
+    this.#corruptionFromRead = why;
+    this.#setCorruption(why);
+  }
+
+  #setCorruption(why: string): void {
     const { state } = this;
-    if (state.corruption !== undefined) return;
     // Rejects further appends.
     state.corruption = why;
-    this.#corruptionFromRead = why;
     this.#context.activeLogs.corrupted(this);
     this.#context.corrupted(state.group, why);
     this.#corruptionListeners?.call();
@@ -604,4 +816,9 @@ export class JournaledLog implements GroupLog {
   get #parts() {
     return { state: this.state, segments: this.segments, reader: this.#active.reader, context: this.#context };
   }
+}
+
+function droppedLog(group: number): TailraceError {
+  const what = `Cannot use the log of the stream with id ${group}`;
+  return new TailraceError("not_ready", { what, why: "it was idle", todo: "Try again" }, { fate: "nothing_written" });
 }

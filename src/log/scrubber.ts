@@ -10,14 +10,14 @@ import { Waker } from "../base/waker.ts";
 import type { Clock } from "../host/clock.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
 import { TailraceError } from "../model/errors.ts";
-import type { DataFolder, GroupLog, ScrubMetrics } from "./state/types.ts";
+import type { DataFolder, ScrubMetrics } from "./state/types.ts";
 
 export interface ScrubberOptions {
-  readonly folder: Pick<DataFolder, "groups" | "log" | "checkJournal" | "journalCorruption">;
+  readonly folder: Pick<DataFolder, "groups" | "groupCount" | "log" | "peek" | "checkJournal" | "journalCorruption">;
   readonly clock: Clock;
   /** 0 turns the scrubber off. Default: 8 MiB. */
   readonly bytesPerS?: number | undefined;
-  /** A number from 0 to below 1: the fraction of the segments at which the first pass begins. */
+  /** A number from 0 to below 1: the fraction of the logs, and of their segments, at which each pass begins. */
   readonly startAt: number;
   /** Called when the journal has a corrupt frame that wasn't reported before. */
   readonly corruptJournal: (location: string) => void;
@@ -34,6 +34,14 @@ const pauseMinMs = 30_000;
 const pauseMaxMs = 24 * 3_600_000;
 /** Each read of a log counts as at least this many bytes, so that the rate also limits the reads of tiny streams. */
 const readMinBytes = 64 << 10;
+/**
+ * Opening a small log costs far more than its bytes. So beyond this many logs, each counts as further reads, in
+ * proportion to their number and up to a limit. By default, a million logs then take two days and 0.2 % of a core.
+ */
+const fewLogsMax = 10_000;
+const readsPerLogMax = 24;
+/** Skipping this many logs takes about a millisecond. */
+const skippedAtOnce = 10_000;
 /** Shorter waits are added up, because timers are not that precise. */
 const waitMinMs = 20;
 
@@ -63,9 +71,9 @@ export class Scrubber {
     while (!this.#isStopped) {
       this.#passMs = 0;
       await this.#checkJournal().catch((error: unknown) => this.#failed(error));
-      for (const { log, firstIndex } of this.#segments()) {
+      for (const group of this.#groupsFrom(await this.#firstGroup())) {
         if (this.#isStopped) return;
-        await this.#checkSegment(log, firstIndex).catch((error: unknown) => this.#failed(error, log.group));
+        await this.#checkLog(group);
       }
       this.metrics.passes += 1;
       await this.#sleep(Math.min(Math.max(pauseFactor * this.#passMs, pauseMinMs), pauseMaxMs));
@@ -81,29 +89,41 @@ export class Scrubber {
     corruptJournal(location);
   }
 
-  /** All segments, beginning at `startAt`: a node that restarts often must not check the same ones each time. */
-  *#segments(): Generator<{ log: GroupLog; firstIndex: number }> {
+  /** A node that restarts often must not check the same logs each time. */
+  async #firstGroup(): Promise<number> {
     const { folder, startAt } = this.#options;
-    // Only numbers are kept, because a pass over many small streams takes minutes.
-    const groups: number[] = [];
-    const firstIndexes: number[] = [];
+    let left = Math.floor(startAt * folder.groupCount);
     for (const group of folder.groups()) {
-      for (const { firstIndex } of folder.log(group)?.segmentSizes() ?? none) {
-        groups.push(group);
-        firstIndexes.push(firstIndex);
-      }
+      if (left === 0) return group;
+      if (left-- % skippedAtOnce === 0) await this.#sleep(0);
     }
-    const first = Math.floor(startAt * groups.length);
-    for (let i = 0; i < groups.length; i++) {
-      const at = (first + i) % groups.length;
-      const log = folder.log(groups[at] ?? -1);
-      if (log) yield { log, firstIndex: firstIndexes[at] ?? 0 };
+    return 0;
+  }
+
+  *#groupsFrom(first: number): Generator<number> {
+    const { folder } = this.#options;
+    yield* folder.groups(first);
+    for (const group of folder.groups()) {
+      if (group >= first) return;
+      yield group;
     }
   }
 
-  async #checkSegment(log: GroupLog, firstIndex: number): Promise<void> {
-    const reads = log.scrub(firstIndex);
-    while (!this.#isStopped) {
+  async #checkLog(group: number): Promise<void> {
+    const { folder, startAt } = this.#options;
+    const facts = folder.peek(group);
+    const segments = facts?.corruption === undefined ? (facts?.segmentSizes() ?? none) : none;
+    const first = Math.floor(startAt * segments.length);
+    for (const { firstIndex } of [...segments.slice(first), ...segments.slice(0, first)]) {
+      await this.#checkSegment(group, firstIndex).catch((error: unknown) => this.#failed(error, group));
+    }
+    const reads = Math.min(folder.groupCount / fewLogsMax, readsPerLogMax);
+    if (reads > 1) await this.#pace(0, (reads - 1) * readMinBytes);
+  }
+
+  async #checkSegment(group: number, firstIndex: number): Promise<void> {
+    const reads = this.#options.folder.log(group)?.scrub(firstIndex);
+    while (reads && !this.#isStopped) {
       const read = await reads.next();
       if (read.done) {
         if (read.value) this.metrics.corruptions += 1;

@@ -14,6 +14,9 @@ export const freeSpaceReserve = "free_space_reserve";
 /** Code of a `NoSpaceError` when a leader could only commit an append by using that space on its followers. */
 export const votersAtReserve = "voters_at_reserve";
 
+/** Code of a `NoSpaceError` when the journal's snapshots have no room for another log, and none could be packed. */
+export const snapshotRoom = "journal_snapshot_max_bytes";
+
 /** Code of a `DiskError` when the program that locks a data folder is not installed. */
 export const noFlock = "no_flock";
 
@@ -31,6 +34,11 @@ export function diskAdvice(code: string | undefined): DiskAdvice {
       return {
         why: "no majority of the stream's voters is reachable and has more free space than the limit free_space_reserve",
         todo: "Free up space on the full nodes, then try again. Reads and deletions still work",
+      };
+    case snapshotRoom:
+      return {
+        why: "more streams are in use than the node's journal has room for (journal_snapshot_max_bytes)",
+        todo: "Try again. If this persists, check the node's free space and inodes, or raise its journal_file_bytes",
       };
     case "ENOSPC":
       return { why: "the node's disk is full (ENOSPC)", todo: freeUpSpace };

@@ -85,9 +85,11 @@ export async function keepDiskId(
 async function recordLossOfOnlyCopies(host: OfflineHost, path: string): Promise<void> {
   const folder = await openToRepair({ ...host, path, hash: systemHash });
   try {
-    const logs = [...folder.groups()].flatMap((id) => folder.log(id) ?? []);
-    const own = logs.filter((log) => log.group !== metaGroup && isOwnLog(log, [folder.diskId]));
-    const ends = new Map(own.map(({ group, durableEnd }) => [group, durableEnd.offset]));
+    const ends = new Map<number, number>();
+    for (const group of folder.groups()) {
+      const log = folder.peek(group);
+      if (log && group !== metaGroup && isOwnLog(log, [folder.diskId])) ends.set(group, log.durableEnd.offset);
+    }
     const hasObservers = Boolean((await readMembers(host.disk, path, systemHash))?.observers.length);
     await recordLoss(folder, ends, { disk: host.disk, path, hasObservers });
   } finally {

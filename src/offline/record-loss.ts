@@ -34,11 +34,12 @@ export async function recordLoss(
   const meta = folder.log(metaGroup);
   // rule repair-asks-observers
   if (meta && isOwnLog(meta, [folder.diskId]) && !hasObservers) return await appendBranches(meta, ends);
-  const logs = [...ends.keys()].flatMap((id) => folder.log(id) ?? []);
-  await markRepaired(disk, path, [...ends.keys()]);
-  await concurrently(logs, logsAtOnce, async (log) => {
+  const groups = [...ends.keys()];
+  await markRepaired(disk, path, groups);
+  await concurrently(groups, logsAtOnce, async (group) => {
     // A new journal has reset the generation.
-    while (!isSuccessor(log)) await folder.nextGeneration(log.group);
+    for (let log = folder.peek(group); log && !isSuccessor(log); log = folder.peek(group))
+      await folder.nextGeneration(group);
   });
 }
 

@@ -200,7 +200,8 @@ async function prepare(
     if (assumesNoPeers(plan)) await quarantine.write(`${plannedFolder}/id`, [writeId(id, systemHash)]);
     const catalogue = checkpointOf(host, plan, id.diskId);
     const logs = await flushLogs(disk, plan, { voters, hash: systemHash, catalogue });
-    await writeDraft(disk, folder, systemHash, { id, logs });
+    const packs = checked.journal?.hasTable === true || checked.names.facts.features.includes("packed_streams");
+    await writeDraft(disk, folder, systemHash, { id, logs, packs });
   }
   return quarantine;
 }
@@ -313,13 +314,14 @@ async function keepVote(folder: RepairableFolder, plan: RepairPlan, group: numbe
   const { log, made } = folder.create(groupOf(stream));
   const knownTerm = plan.checked.journal?.groups.get(group)?.state.vote.term ?? 0;
   await Promise.all([made, resumeLog(log, { diskId: folder.diskId, generation: 0 }, { knownTerm })]);
+  log.detach();
 }
 
 /** Truncates or removes each changed log according to its plan. The dropped data must be in quarantine already. */
 async function truncateLogs(folder: RepairableFolder, plan: RepairPlan, logs: readonly LogPlan[]): Promise<void> {
   for (const { log, end, inSegments, lost } of logs.filter(isChanged)) {
     const { group } = log.known;
-    if (folder.log(group) === undefined) continue;
+    if (folder.peek(group) === undefined) continue;
     // Other voters count on the batches that this replica acknowledged. If the shorter log kept its name, it could
     // help to elect a leader that lacks them.
     const isShared = group !== metaGroup && !isOwn(folder, plan, group);

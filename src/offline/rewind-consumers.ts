@@ -7,6 +7,7 @@
 import { concurrently } from "../base/concurrently.ts";
 import { counted } from "../base/units.ts";
 import { ConsumersSeen, type NewEnds } from "../consumer/rewind.ts";
+import { stateless } from "../log/state/log-state.ts";
 import type { DataFolder } from "../log/state/types.ts";
 import { consumersName } from "../model/stream-name.ts";
 import { isOwnLog } from "../wire/own-log.ts";
@@ -29,6 +30,8 @@ export async function rewindConsumers(folder: DataFolder, plan: RepairPlan): Pro
   if (id === undefined || !isOwn(folder, plan, id) || plan.observers.length > 0) return [];
   const log = folder.log(id);
   if (log === undefined) return [];
+  // Keeps the objects of a packed log.
+  log.attach({ ...stateless });
   const seen = new ConsumersSeen(endsOf(folder, plan));
   await visitFrom(log, log.base.index, seen);
   const rewinds = seen.rewinds();
@@ -43,7 +46,7 @@ function streamIdsOf({ checked, logs }: RepairPlan): number[] {
 
 /** Whether no other node has a say in a stream after the repair. The catalogue decides for a stream without a log. */
 export function isOwn(folder: DataFolder, { kind, formerDisks }: RepairPlan, id: number): boolean {
-  const log = folder.log(id) ?? folder.log(metaGroup);
+  const log = folder.peek(id) ?? folder.peek(metaGroup);
   return kind === "new cluster" || (log !== undefined && isOwnLog(log, [folder.diskId, ...formerDisks]));
 }
 

@@ -4,6 +4,7 @@
  */
 import { present } from "../base/assert.ts";
 import { concurrently } from "../base/concurrently.ts";
+import { stateless } from "../log/state/log-state.ts";
 import type { DataFolder, GroupLog } from "../log/state/types.ts";
 import { resumeLog } from "../replica/sole-voter.ts";
 import { isOnlyVoter, isOwnLog, votersIn } from "../wire/own-log.ts";
@@ -19,24 +20,39 @@ const atOnce = 500;
  * @param former Selects the logs whose only voter is one of these disks.
  * @param alone If true, `former` is ignored: all logs are selected, unless this disk is already their only voter.
  */
-export async function takeOver(folder: DataFolder, former: readonly Uint8Array[], alone: boolean): Promise<number> {
+export async function takeOver(
+  folder: DataFolder,
+  former: readonly Uint8Array[],
+  alone: boolean,
+  progress?: (done: number, all: number) => void,
+): Promise<number> {
   const self = { diskId: folder.diskId, generation: 0 };
-  const logs = [...folder.groups()]
-    .flatMap((group) => folder.log(group) ?? [])
-    .filter((log) => (alone ? !isOnlyVoter(log.note, [self.diskId]) : isOwnLog(log, former)));
+  const groups = [...folder.groups()].filter((group) => {
+    const log = present(folder.peek(group), "the group exists");
+    return alone ? !isOnlyVoter(log.note, [self.diskId]) : isOwnLog(log, former);
+  });
   // Each former disk has lost a journal. No replica of the old cluster reaches a new one.
   const losses = alone ? 0 : former.length;
-  await concurrently(logs, atOnce, (log) => resumeLog(log, self, { losses }));
-  return logs.length;
+  let done = 0;
+  await concurrently(groups, atOnce, async (group) => {
+    const log = present(folder.log(group), "the group exists");
+    await resumeLog(log, self, { losses });
+    log.detach();
+    progress?.(++done, groups.length);
+  });
+  return groups.length;
 }
 
 /** Appends the only voter of a truncated log's note again, unless the remaining batches name it. */
 export async function repeatSoleVoter(log: GroupLog): Promise<void> {
   const voter = present(votersIn(log.note)[0], "the log has one voter");
   const seen = new VotersSeen();
+  // Keeps the objects of a packed log.
+  log.attach({ ...stateless });
   // Each segment begins with a checkpoint, which names the voters.
   await visitFrom(log, log.segmentSizes().at(-1)?.firstIndex ?? log.base.index, seen);
   const kept = { note: seen.noteOf(log.group), generation: voter.generation };
   // rule kept-voter-has-same-generation: a stream that moved away and back names this disk with an earlier one
   if (!isOwnLog(kept, [voter.diskId])) await resumeLog(log, voter);
+  log.detach();
 }

@@ -4,7 +4,7 @@ import { sameBytes } from "../base/bytes.ts";
 import { RecentValues } from "../base/recent-values.ts";
 import type { SegmentLimits, Vote } from "../log/state/types.ts";
 import type { StoredBatch } from "../model/batch.ts";
-import type { VersionedSettings } from "../model/stream-settings.ts";
+import { builtInSettings, hasLocalRetention, type VersionedSettings } from "../model/stream-settings.ts";
 import type { StoredCreation } from "../wire/catalogue.ts";
 import {
   type CheckpointState,
@@ -15,7 +15,7 @@ import {
   type StoredReplica,
 } from "../wire/checkpoint.ts";
 import { splitCreation } from "../wire/split-creation.ts";
-import type { GroupState } from "./types.ts";
+import type { GroupMachine, GroupState } from "./types.ts";
 
 /** Lower bound, in seconds, on the segment age limit derived from retention. Equals the minimum `segment_max_age_s`. */
 const retainedSegmentMinAgeS = 60;
@@ -25,9 +25,13 @@ const retainedSegmentMinAgeS = 60;
  * only when its newest record has expired, so a segment that stayed active longer would keep its first records too
  * long.
  */
-export function segmentLimitsOf({ segmentMaxBytes, segmentMaxAgeS, retentionAgeS }: VersionedSettings): SegmentLimits {
+export function segmentLimitsOf(settings: VersionedSettings, machine?: GroupMachine): SegmentLimits {
+  const { segmentMaxBytes, segmentMaxAgeS, retentionAgeS, retentionBytes } = settings;
   const keptS = retentionAgeS === 0 ? segmentMaxAgeS : Math.max(retentionAgeS, retainedSegmentMinAgeS);
-  return { maxBytes: segmentMaxBytes, maxAgeMicros: Math.min(segmentMaxAgeS, keptS) * 1e6 };
+  const limits = { maxBytes: segmentMaxBytes, maxAgeMicros: Math.min(segmentMaxAgeS, keptS) * 1e6 };
+  const hasRetention = retentionAgeS > 0 || retentionBytes > 0 || hasLocalRetention(settings);
+  if (machine === undefined || hasRetention || segmentMaxAgeS !== builtInSettings.segmentMaxAgeS) return limits;
+  return { ...limits, mayStaySmall: () => machine.keepsSegments === true };
 }
 
 /** Decodes the state in a stored checkpoint. The state follows a 40-byte prefix in the payload. */

@@ -81,6 +81,10 @@ export class ClusterReplicas implements Replicas {
     this.#options.driver.dormancy.allow();
   }
 
+  allowPacking(staysListed: (group: number) => boolean): void {
+    this.#options.folder.allowPacking(staysListed);
+  }
+
   isLeftToOthers({ id, nodes }: Pick<StoredStream, "id" | "nodes">): boolean {
     const { driver, nextLeader } = this.#options;
     const group = driver.group(id);

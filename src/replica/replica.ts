@@ -427,7 +427,7 @@ export class Replica implements ReplicaMachine {
     const settings = mayRoll ? this.#machine.settings : undefined;
     if (settings === this.#settings) return;
     this.#settings = settings;
-    this.#log.setSegmentLimits(settings && segmentLimitsOf(settings));
+    this.#log.setSegmentLimits(settings && segmentLimitsOf(settings, this.#machine));
   }
 
   async #load(): Promise<void> {

@@ -37,6 +37,8 @@ export interface Replicas {
   isHere(group: number): boolean;
   /** From now on the idle groups of a cluster are dormant, except those of system streams. */
   allowDormancy?(): void;
+  /** See `DataFolder.allowPacking`. */
+  allowPacking?(staysListed: (group: number) => boolean): void;
   /** Whether a stream without a leader is left to another node, which would lead it, or can't get a leader at all. */
   isLeftToOthers?(stream: Pick<StoredStream, "id" | "nodes">): boolean;
   /** Opens a group's local log. Undefined if the log can't be opened yet, for example until `prepare` rebuilds it. */

@@ -43,6 +43,10 @@ export class StandaloneReplicas implements Replicas {
     return this.#folder.groups();
   }
 
+  allowPacking(staysListed: (group: number) => boolean): void {
+    this.#folder.allowPacking(staysListed);
+  }
+
   async prepare(): Promise<void> {}
 
   isHere(group: number): boolean {

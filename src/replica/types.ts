@@ -38,6 +38,8 @@ export interface GroupMachine {
   readonly settings: VersionedSettings;
   /** First readable offset. */
   readonly logStart: number;
+  /** Whether the stream has neither a trim, a snapshot nor an archive, which all remove whole segments. */
+  readonly keepsSegments?: boolean;
   /** Whether the stream's close is committed. False until the machine is loaded. */
   readonly isClosed?: boolean;
   /** Restores the state of the checkpoint at `index`. `apply` follows for the batches after it. */

@@ -552,6 +552,8 @@ export class LocalStreams implements Streams<LocalStream> {
   #allowDormancy(): void {
     // rule dormancy-follows-the-gate: an older node would wait for a leader of every group, and keep campaigning
     if (this.catalogue.uses("many_streams")) this.#options.logs.allowDormancy?.();
+    if (!this.catalogue.uses("packed_streams")) return;
+    this.#options.logs.allowPacking?.((id) => id === metaGroup || id === this.catalogue.idOf(consumersName));
   }
 
   #add(stored: StoredStream): LocalStream {

@@ -74,6 +74,11 @@ export class StreamMachine {
     return this.#latest;
   }
 
+  get keepsSegments(): boolean {
+    const { logStart, snapshot, archive } = this.#latest;
+    return logStart === 0 && snapshot === undefined && archive === undefined;
+  }
+
   /** Whether the log has no later settings, committed or not. */
   isLatest({ version }: VersionedSettings): boolean {
     return version === this.#latest.settings.version;

@@ -24,7 +24,7 @@ HAS_WRITER_SEQUENCE, IS_FINAL = 1, 256
 PRODUCERS_MAX = 10000
 FORGET_AFTER_US = 7 * 86400 * 1000000
 FRAME, SNAPSHOT, CLEAN = 0, 1, 2
-BATCH, MADE, VOTE, LIFE, FLOOR, NOTE, MARK, PLACED, CUT, CUT_DONE, LOG, BASE, GONE, STATE = range(1, 15)
+BATCH, MADE, VOTE, LIFE, FLOOR, NOTE, MARK, PLACED, CUT, CUT_DONE, LOG, BASE, GONE, STATE, TABLE, PACKED = range(1, 17)
 
 
 class Corruption(Exception):
@@ -161,7 +161,7 @@ class Frame:
         at, count = 64, 0
         while at < self.length:
             kind, flags, log_number, length, group = struct.unpack_from("<BBHIQ", self.data, at)
-            if kind < BATCH or kind > STATE or flags & ~3:
+            if kind < BATCH or kind > PACKED or flags & ~3:
                 raise Newer("a record of kind %d, flags %d in frame %d" % (kind, flags, self.number))
             yield kind, flags, log_number, group, self.data[at + 16 : at + length]
             at += length
@@ -328,12 +328,57 @@ def take_state(groups, log_number, group, body):
         known.begin_tail(end)
 
 
-def replay(frames):
-    groups = {}
+def table_entries(folder, folder_id, record):
+    """The id and the bytes of each row in the table that a record names."""
+    path = os.path.join(folder, "journal", "packed.%d" % number(record, 0))
+    data = read_file(path) if os.path.exists(path) else b""
+    start, crc, entries = 0, folder_id.crc_key, []
+    while start + 8 <= len(data):
+        end = start + max(number(data, start + 4, 4), 8)
+        crc = zlib.crc32(data[start + 4 : end], crc)
+        if crc != number(data, start, 4):
+            break
+        at = start + 8
+        while start > 0 and at < end:
+            group, at = varint_at(data, at)
+            length, at = varint_at(data, at)
+            entries.append((group, data[at : at + length]))
+            at += length
+        start = end
+    if start != number(record, 8) or crc != number(record, 16, 4):
+        raise Corruption("the journal's table is missing or invalid")
+    return entries
+
+
+def packed_group(row):
+    at, numbers = 0, []
+    while at < len(row) - 32:
+        value, at = varint_at(row, at)
+        numbers.append(value)
+    _, _, base, _, position, index, offset, term, time, _, hints, *rest = numbers
+    log_number, _, _, _, voted, *rest = rest[1 if hints else 0 :]
+    sealed = rest[1 if voted else 0 :]
+    segment = sealed[-1] if sealed else base
+    mark = struct.pack("<7Q", index, segment, position - sum(sealed[::2]), offset, time, term, 0)
+    return Group(log_number, base, Mark(mark + row[-32:]))
+
+
+def replay(frames, folder, folder_id):
+    groups, gone, table = {}, set(), None
     for frame in frames:
         named = set()
+        if frame.kind != FRAME:
+            gone.clear()
         for kind, flags, log_number, group, body in frame.records():
-            named.add(group)
+            if kind == TABLE:
+                table = body
+                continue
+            if kind == STATE:
+                named.add(group)
+            if kind == GONE:
+                gone.add(group)
+            elif kind in (MADE, STATE, PACKED):
+                gone.discard(group)
             if kind == MADE:
                 batch = batch_in(body, group)
                 beginning = Mark(bytes(24) + struct.pack("<Q", batch.base_offset) + bytes(56))
@@ -363,10 +408,13 @@ def replay(frames):
                 known.take_mark(Mark(body))
             elif kind == CUT:
                 known.cut(number(body, 0))
-            elif kind == GONE:
+            elif kind in (GONE, PACKED):
                 del groups[group]
         if frame.kind != FRAME:
             groups = {group: known for group, known in groups.items() if group in named}
+    for group, row in table_entries(folder, folder_id, table) if table else []:
+        if group not in groups and group not in gone:
+            groups[group] = packed_group(row)
     return groups
 
 
@@ -775,7 +823,7 @@ def main(folder, archive=None):
         frames = frames_that_count(folder, folder_id)
         summary["frames"] = len(frames)
         summary["clean"] = frames[-1].kind == CLEAN
-        groups = replay(frames)
+        groups = replay(frames, folder, folder_id)
         summary["groups"] = len(groups)
         logs = {}
         for group in sorted(groups):

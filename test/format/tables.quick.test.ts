@@ -14,6 +14,7 @@ import {
   recordHeader,
   segmentPositionBody,
   stateBody,
+  tableFile,
 } from "../../src/log/format/format.ts";
 import { BatchKind } from "../../src/model/batch.ts";
 
@@ -48,6 +49,7 @@ describe("tables of docs/internals/format.md", () => {
     { start: "### Index files", places: [...placesOf(indexHeader), indexFile.headerBytes] },
     { start: "### Frames\n", places: [...placesOf(frameHeader), frameHeader.bytes] },
     { start: "### Records\n", places: [...placesOf(recordHeader), recordHeader.bytes] },
+    { start: "### The table of logs", places: [tableFile.crcAt, tableFile.lengthAt, tableFile.blockHeaderBytes] },
     { start: "**mark**, 88 bytes", places: placesOf(segmentPositionBody) },
     {
       start: "**state**, 232 bytes",

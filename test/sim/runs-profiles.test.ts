@@ -1,5 +1,6 @@
 /** Random runs of each profile, which steer toward events that are otherwise rare. */
 import { describe } from "node:test";
+import { packingEvents } from "../../src/sim/log/coverage.ts";
 import type { Profile } from "../../src/sim/log/profiles.ts";
 import { logSimulation } from "../../src/sim/log/simulation.ts";
 import { randomRuns } from "./support/random-runs.ts";
@@ -25,6 +26,7 @@ const profiles: Record<Profile, { readonly seeds: number; readonly mustCover: re
       "start: truncation repeated",
     ],
   },
+  packed: { seeds: 150, mustCover: packingEvents },
 };
 
 describe("the log on the simulated disk", () => {

@@ -102,6 +102,11 @@ export class MemoryFolder implements DataFolder {
     return false;
   }
   readonly isSnapshotFull = false;
+  readonly availableInodes = undefined;
+  allowPacking(): void {}
+  corruptGroups(): number[] {
+    return [...this.#logs.values()].flatMap(({ group, corruption }) => (corruption === undefined ? [] : group));
+  }
   readonly journalCorruption = undefined;
 
   groups(startId = 0): Iterable<number> {

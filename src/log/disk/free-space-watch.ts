@@ -69,6 +69,11 @@ export class FreeSpaceWatch {
     return { volumeBytes: totalBytes, reserveBytes, availableBytes: Math.max(availableBytes, 0) };
   }
 
+  /** As of the last check. */
+  get freeInodes(): number | undefined {
+    return this.#space?.freeInodes;
+  }
+
   /** Records that the disk had no space for an append that `rejection()` had accepted. */
   rejected(error: NoSpaceError): void {
     this.#newestRejection = { error, atMs: this.#clock.monotonicMs() };

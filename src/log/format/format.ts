@@ -106,6 +106,8 @@ export const RecordKind = {
   base: 12,
   gone: 13,
   state: 14,
+  table: 15,
+  packed: 16,
 } as const;
 export type RecordKind = (typeof RecordKind)[keyof typeof RecordKind];
 
@@ -164,6 +166,15 @@ export const stateBody = {
    */
   openCut: 2,
 } as const;
+
+/** Body of a `table` record: the number of the table's file, its size, and the CRC of its last block. */
+export const tableBody = { bytes: 20, numberAt: 0, sizeAt: 8, crcAt: 16 } as const;
+
+/** The table of logs, a file in the journal's folder: blocks that each begin with their CRC and length. */
+export const tableFile = { prefix: "packed.", blockHeaderBytes: 8, crcAt: 0, lengthAt: 4 } as const;
+
+/** Once logs are packed, a smaller segment has no index file, and may outlive its age limit. Each file takes an inode. */
+export const smallSegmentBytes = 64 << 10;
 
 /** A position in a log, with the term, time and digest of the preceding batch. */
 export const positionBody = { bytes: 64, indexAt: 0, offsetAt: 8, timeAt: 16, termAt: 24, digestAt: 32 } as const;

@@ -30,6 +30,7 @@ import {
 } from "../state/group-state.ts";
 import type { LogPosition } from "../state/types.ts";
 import { UnflushedBatches } from "../state/unflushed.ts";
+import { readTableRecord, type TableName } from "./table-file.ts";
 
 type ReplayedState = { -readonly [K in Exclude<keyof GroupState, "end">]: GroupState[K] };
 
@@ -51,7 +52,12 @@ export interface ReplayedGroup {
 
 /** Applies frames, oldest first. */
 export class JournalReplay {
+  /** The listed groups. */
   readonly groups = new Map<number, ReplayedGroup>();
+  /** The table with the states of all other groups, if there is one. */
+  table: TableName | undefined;
+  /** Deleted groups, whose rows in that table are void. */
+  readonly gone = new Set<number>();
   readonly #hash: Hash;
 
   constructor(hash: Hash) {
@@ -75,14 +81,21 @@ export class JournalReplay {
    */
   apply(frame: Frame, records: Iterable<FrameRecord> = recordsOf(frame)): void {
     const named = frame.kind === FrameKind.frame ? undefined : new Set<number>();
+    if (named) this.gone.clear();
     for (const record of records) {
-      named?.add(record.group);
-      if (record.kind === RecordKind.made) this.#made(record);
-      else if (record.kind === RecordKind.state) this.#state(record);
+      const { kind, group } = record;
+      if (kind === RecordKind.state) named?.add(group);
+      if (kind === RecordKind.gone) this.gone.add(group);
+      // rule creation-cancels-gone: otherwise a log that was created again would lose its row and its folder
+      if (kind === RecordKind.made || kind === RecordKind.state || kind === RecordKind.packed) this.gone.delete(group);
+      if (kind === RecordKind.made) this.#made(record);
+      else if (kind === RecordKind.state) this.#state(record);
+      else if (kind === RecordKind.table) this.table = readTableRecord(record.body);
+      else if (kind === RecordKind.packed) this.groups.delete(group);
       else this.#change(record);
     }
     if (!named) return;
-    // A snapshot contains every group, so any group that it doesn't mention was deleted.
+    // A snapshot contains every listed group, so any other group was deleted or packed.
     for (const group of this.groups.keys()) if (!named.has(group)) this.groups.delete(group);
   }
 
@@ -175,7 +188,7 @@ export class JournalReplay {
 }
 
 /** A group whose list of unflushed batches is empty, and begins at `end`. */
-function replayedGroup(
+export function replayedGroup(
   logNumber: number,
   state: ReplayedState,
   end: LogPosition,

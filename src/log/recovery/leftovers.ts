@@ -33,10 +33,14 @@ async function move(disk: Disk, path: string, folder: string, name: string): Pro
   }
 }
 
-/** Removes the folders of groups that don't exist. A folder whose name isn't a number is not tailrace's, and stays. */
-export async function removeLeftovers(disk: Disk, path: string, exists: (group: number) => boolean): Promise<void> {
+/** The groups that have a folder, ascending. A folder whose name isn't a number is not tailrace's. */
+export async function groupsWithFolder(disk: Disk, path: string): Promise<Float64Array> {
+  const names = await numberedNames(disk, `${path}/groups`);
+  return new Float64Array(names.length).map((_, at) => Number(names[at])).sort();
+}
+
+/** Removes the folders of these groups, and of those whose removal was interrupted. */
+export async function removeLeftovers(disk: Disk, path: string, groups: readonly number[]): Promise<void> {
   await disk.remove(`${path}/leftover`);
-  for (const name of await numberedNames(disk, `${path}/groups`)) {
-    if (!exists(Number(name))) await disk.remove(`${path}/groups/${name}`);
-  }
+  for (const group of groups) await disk.remove(`${path}/groups/${group}`);
 }

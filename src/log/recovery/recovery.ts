@@ -44,6 +44,8 @@ export interface RecoveryInput {
   readonly hash: Hash;
   readonly groupsFolder: string;
   readonly replayed: JournalReplay;
+  /** The groups that have a folder, except packed ones. */
+  readonly folders: ReadonlySet<number>;
   /** Reads bytes of the journal. */
   readonly read: (ringPosition: number, bytes: number) => Promise<Uint8Array>;
   readonly clean: boolean;
@@ -56,12 +58,11 @@ export interface RecoveryInput {
 const atOnce = 16;
 
 /**
- * Recovers all groups, several at a time, because recovering a group mostly waits for the disk.
+ * Recovers all listed groups, several at a time, because recovering a group mostly waits for the disk.
  * @throws {DataFolderError} The journal is older than the segments.
  */
 export async function recoverLogs(input: RecoveryInput): Promise<RecoveredLogs> {
-  const names = new Set(await numberedNames(input.disk, input.groupsFolder));
-  await rejectNewerGroups(input, names);
+  await rejectNewerGroups(input);
   const waiting = [...input.replayed.groups];
   const all = waiting.length;
   const logs: FoundLog[] = [];
@@ -70,7 +71,7 @@ export async function recoverLogs(input: RecoveryInput): Promise<RecoveredLogs> 
   const work = async () => {
     for (let next = waiting.shift(); next; next = waiting.shift()) {
       const [group, replayed] = next;
-      const recovered = await recoverLog(input, group, replayed, names.has(String(group)));
+      const recovered = await recoverLog(input, group, replayed, input.folders.has(group));
       logs.push(recovered.found);
       if (recovered.stopped) stopped.push(recovered.stopped);
       sums.keptBytes += recovered.keptBytes;
@@ -107,7 +108,7 @@ interface StoppedLog {
  * @param idsFrom See `DataFolderOptions`.
  */
 export function firstUnusedId(
-  groups: ReadonlyMap<number, ReplayedGroup>,
+  groups: Pick<ReadonlyMap<number, ReplayedGroup>, "get" | "size">,
   { idsFrom, clean }: { idsFrom: number; clean: boolean },
 ): number | undefined {
   const catalogue = groups.get(idsFrom);
@@ -118,17 +119,14 @@ export function firstUnusedId(
 }
 
 /** Fails if a group with segments is newer than the journal, because startup would otherwise remove those segments. */
-async function rejectNewerGroups(
-  { disk, hash, groupsFolder, replayed, idsFrom, clean }: RecoveryInput,
-  names: ReadonlySet<string>,
-): Promise<void> {
+async function rejectNewerGroups(input: RecoveryInput): Promise<void> {
+  const { disk, hash, groupsFolder, replayed, folders, idsFrom, clean } = input;
   const nextId = idsFrom === undefined ? undefined : firstUnusedId(replayed.groups, { idsFrom, clean });
   if (nextId === undefined) return;
-  for (const name of names) {
-    const group = Number(name);
+  for (const group of folders) {
     if (group < nextId || replayed.groups.has(group)) continue;
-    for (const logNumber of (await disk.list(`${groupsFolder}/${name}`)) ?? []) {
-      const folder = `${groupsFolder}/${name}/${logNumber}`;
+    for (const logNumber of (await disk.list(`${groupsFolder}/${group}`)) ?? []) {
+      const folder = `${groupsFolder}/${group}/${logNumber}`;
       const segment = await firstSegment(disk, hash, { group, folder });
       if (segment !== undefined) throw olderJournal(`${folder}/${segment}`);
     }

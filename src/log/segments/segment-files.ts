@@ -53,6 +53,8 @@ export interface ListedSegments {
   readonly leftovers: readonly string[];
   /** First index of a segment beyond the end of the log. If there is one, the journal is older than the segments. */
   readonly beyond: number | undefined;
+  /** Whether an intact log's last segment has bytes beyond the flushed position. */
+  readonly hasExcess?: boolean;
 }
 
 /** Lists the segments after a clean stop. Only the first header of each file is read. */
@@ -70,7 +72,8 @@ export async function listSegments(
   const corruption = whyIncomplete(files, log);
   // Nothing is removed from a corrupt log: a repair may need the files.
   if (corruption !== undefined) return { segments, corruption, leftovers: [], beyond: undefined };
-  return { segments, corruption, leftovers: leftoversIn(names, segments), beyond };
+  const hasExcess = files.some((file) => file.firstIndex === flushed.segment && file.sizeBytes > flushed.position);
+  return { segments, corruption, leftovers: leftoversIn(names, segments), beyond, hasExcess };
 }
 
 /** Name of the first file in a folder that is a segment of the group. */

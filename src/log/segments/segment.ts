@@ -14,7 +14,7 @@ import type { TailraceError } from "../../model/errors.ts";
 import type { FileHandles } from "../disk/file-handles.ts";
 import { isDiskFailure, readAt } from "../disk/files.ts";
 import { batchBytes, readBatch, readHeader, whyMisnamed, whyNoHeader } from "../format/batch-reader.ts";
-import { batchHeader, inDataFolder, indexFile, indexName, segmentName } from "../format/format.ts";
+import { batchHeader, inDataFolder, indexFile, indexName, segmentName, smallSegmentBytes } from "../format/format.ts";
 import { corruptAt, isCorruption, lostByDisk, unreadable } from "../state/corruption-errors.ts";
 import type { IndexMemory } from "./index-memory.ts";
 import { firstHeader } from "./segment-files.ts";
@@ -26,6 +26,8 @@ export interface SegmentContext {
   readonly handles: FileHandles;
   readonly hash: Hash;
   readonly indexes: IndexMemory;
+  /** Whether the data folder packs its logs. */
+  isPacking?(): boolean;
 }
 
 /** A search for the first batch that `wanted` accepts. In all earlier batches, the field `key` is below `value`. */
@@ -413,6 +415,10 @@ export class Segment {
   async #writeToFile(index: SegmentIndex): Promise<void> {
     // An index file that is written for a removed segment would be left behind.
     if (this.#isGone) return;
+    if (this.#sizeBytes < smallSegmentBytes && this.#context.isPacking?.()) {
+      this.#indexChanged = false;
+      return;
+    }
     const bytes = index.toFile(this.group, this.firstIndex, this.#context.hash);
     try {
       await this.#context.handles.use(this.#indexPath, true, async (file) => {

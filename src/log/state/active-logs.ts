@@ -42,6 +42,10 @@ export class ActiveLogs {
     return this.#corrupt.size;
   }
 
+  corruptGroups(): number[] {
+    return [...this.#corrupt].flatMap(({ state }) => (state.corruption === undefined ? [] : state.group));
+  }
+
   corrupted(log: ReleasableLog): void {
     this.#corrupt.add(log);
   }

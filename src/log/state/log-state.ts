@@ -9,6 +9,16 @@ import type { GroupState, SegmentPosition } from "./group-state.ts";
 import type { Floor, LogPosition, StateMachine, Vote } from "./types.ts";
 import type { UnflushedBatches } from "./unflushed.ts";
 
+/**
+ * Where recovery finds a log's state. Only a listed log may be written.
+ * - `new`: nowhere. The log waits for room in the journal's snapshots.
+ * - `listed`: in the journal.
+ * - `packing`: in the journal, and in a row that is equal to it.
+ * - `packed`: in its row.
+ * - `admitted`: in the journal or in its row. The log has room, and its next record is its state.
+ */
+export type Listing = "new" | "listed" | "packing" | "packed" | "admitted";
+
 /** Positions and settings of one log. */
 export interface LogState {
   readonly group: number;
@@ -41,6 +51,7 @@ export interface LogState {
   /** Describes the log's corruption, if any. Appends are then rejected, and reads end at the corrupt batch. */
   corruption: string | undefined;
   machine: StateMachine;
+  listing: Listing;
 }
 
 /** The no-op state machine that a log uses until a real one is attached. */
@@ -79,7 +90,12 @@ export function logStateOf(
     savedCommit: flushed.commitIndex,
     corruption: undefined,
     machine: stateless,
+    listing: "listed",
   };
+}
+
+export function isInSnapshots({ listing }: LogState): boolean {
+  return listing !== "new" && listing !== "packed";
 }
 
 /** This log's entry in a journal snapshot. */

@@ -37,6 +37,12 @@ export interface LogSettings {
   readonly segmentHandles: number;
   /** Number of logs that keep their write queue and reader while they are idle. */
   readonly activeLogsMax: number;
+  /** Maximum size of a journal file's snapshot: a quarter of the file, or less in the simulator. */
+  readonly snapshotMaxBytes: number;
+  /** Packing begins at half of `snapshotMaxBytes`, or in the simulator at this many listed logs. */
+  readonly packAtLogs: number;
+  /** Number of packed logs that keep their objects although they have no state machine. */
+  readonly unusedLogsMax: number;
   /** Memory for the indexes of segments. */
   readonly indexMemoryBytes: number;
   /** Maximum bytes of queued appends: the limit `append_queue_max_bytes`. */
@@ -86,6 +92,9 @@ export function logSettings(options: LogOptions = {}): LogSettings {
     syncedFrameDelayMs: options.syncedFrameDelayMs ?? 1000,
     segmentHandles: options.segmentHandles ?? 1024,
     activeLogsMax: options.activeLogsMax ?? 10_240,
+    snapshotMaxBytes: options.snapshotMaxBytes ?? Math.floor(journalFileBytes / 4),
+    packAtLogs: options.packAtLogs ?? Number.POSITIVE_INFINITY,
+    unusedLogsMax: options.unusedLogsMax ?? 1024,
     indexMemoryBytes: options.indexMemoryBytes ?? 64 * mebibyte,
     appendQueueMaxBytes: options.appendQueueMaxBytes ?? 256 * mebibyte,
     freeSpaceReserve: options.freeSpaceReserve ?? 0.01,

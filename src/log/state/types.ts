@@ -152,6 +152,8 @@ export interface TermStart {
 export interface SegmentLimits {
   readonly maxBytes: number;
   readonly maxAgeMicros: number;
+  /** Whether nothing waits for the segment's end, so that a small one may outlive its age limit once logs are packed. */
+  readonly mayStaySmall?: (() => boolean) | undefined;
 }
 
 /** Index of the checkpoint that begins a segment, and bytes of the segment's durable batches. */
@@ -174,7 +176,9 @@ export interface LogFacts
     GroupLog,
     "group" | "base" | "knownCommit" | "generation" | "note" | "storedBytes" | "mayHaveFiles" | "corruption" | "hints"
   > {
-  readonly durableEnd: Omit<LogPosition, "digest">;
+  /** Its `digest`, and `segmentSizes`, cost more than the other facts. */
+  readonly durableEnd: LogPosition;
+  segmentSizes(): SegmentSize[];
 }
 
 /** The log of one Raft group. */
@@ -217,7 +221,10 @@ export interface GroupLog {
   readonly dataFolder: string;
   /** @throws {TailraceError} `damaged`: recovery found the log incomplete, which can't be repaired in place. */
   rejectIfIncomplete(action: string): void;
-  /** Attaches the state machine. Without one, the log accepts every proposal, and its checkpoints are empty. */
+  /**
+   * Attaches the state machine. Without one, the log accepts every proposal, and its checkpoints are empty. The objects
+   * of a packed log without one may be dropped at any `await`, and then reject every use with `not_ready`.
+   */
   attach(machine: StateMachine): void;
   /** Removes the state machine and the segment limits. The caller must have unsubscribed, and no longer uses this object. */
   detach(): void;
@@ -440,6 +447,9 @@ export interface LogMetrics {
   readonly unflushedBytes: number;
   readonly ringBytesUsed: number;
   readonly ringBytesMax: number;
+  /** Number of tables that were written, and of logs that they have packed. */
+  readonly packings: number;
+  readonly packedLogs: number;
   /** Number of times that appends waited for journal reclamation. */
   readonly ringWaits: number;
   /** Whether the disk has no space for some or all appends. */
@@ -474,6 +484,18 @@ export interface DataFolder {
   readonly metrics: LogMetrics;
   /** The number of corrupt logs. */
   readonly corruptLogs: number;
+  /** Ids of the logs that are known to be corrupt, in no order. Visits no other logs. */
+  corruptGroups(): Iterable<number>;
+  /**
+   * The free inodes, less those that logs without a folder will take once logs are packed. Undefined if the file system
+   * has no fixed number. The value may be up to half a second old.
+   */
+  readonly availableInodes: number | undefined;
+  /**
+   * From now on, idle logs move from the journal's snapshots to a table, which version 0.4.0 can't read. Writes then
+   * wait for room in the snapshots. A folder that has a table needs no such call.
+   */
+  allowPacking(staysListed: (group: number) => boolean): void;
   /**
    * Why the disk rejects appends; `undefined` if it has free space. The value may be up to half a second old. All
    * appends are rejected if the code is `free_space_reserve`, otherwise only some.
@@ -515,7 +537,7 @@ export interface DataFolder {
    */
   remove(group: number, options?: { readonly mayWait?: boolean }): Promise<void>;
   /**
-   * Checks the synced frames of the journal while the folder is in use.
+   * Checks the synced frames of the journal and its table while the folder is in use. A corrupt table is replaced.
    * @param pace Gets the size of each frame, and may delay the check.
    * @returns The location of the first corrupt frame; `undefined` if there is none.
    */

@@ -5,6 +5,7 @@ import type { Journal } from "../journal/journal.ts";
 import type { WriterContext } from "../segments/segment-writer.ts";
 import type { ActiveLogs } from "../state/active-logs.ts";
 import type { FlushedPositions } from "../state/flushed-positions.ts";
+import type { LogState } from "../state/log-state.ts";
 import type { LogSettings } from "../state/settings.ts";
 import type { SyncCounts } from "../state/types.ts";
 
@@ -18,6 +19,24 @@ export interface LogCounters {
   appendedBytes: number;
   /** Bytes of appends that are queued or being written. */
   queuedBytes: number;
+  packings: number;
+  packedLogs: number;
+}
+
+/** The room for logs in the journal's snapshots, as a log sees it. */
+export interface Listings {
+  /** Must precede each change of a log that isn't `listed`. Returns false if there is no room. */
+  admit(state: LogState): boolean;
+  /**
+   * Resolves when the log was admitted or removed.
+   * @throws {NoSpaceError} Packing makes no room.
+   */
+  waitForRoom(state: LogState): Promise<void>;
+  /** The error for a write that can't wait for room. */
+  noRoom(): NoSpaceError;
+  hintsChanged(state: LogState): void;
+  /** A log has lost its state machine. */
+  detached(group: number): void;
 }
 
 /** Dependencies that all logs of a data folder share. */
@@ -30,6 +49,8 @@ export interface LogContext extends WriterContext {
   readonly flushedPositions: FlushedPositions;
   readonly counters: LogCounters;
   readonly activeLogs: ActiveLogs;
+  listings(): Listings;
+  isPacking(): boolean;
   /**
    * Returns the error to reject an append with, or `undefined` if the append is accepted.
    * @param reserveUsable Fraction of the reserved disk space that the append may use, from 0 to 1.

@@ -52,6 +52,8 @@ export interface FlushSource {
 
 interface Flush {
   readonly direct: boolean;
+  /** Whether it is one of many that write at once, and need a slot only to sync. */
+  readonly isJoint: boolean;
   /** Whether it begins a segment. */
   begins: boolean;
   /** Index after the flush's last batch. Undefined until the flush has taken its batches. */
@@ -132,11 +134,12 @@ export class Flusher {
   }
 
   /** Flushes unflushed batches and, if `direct`, queued appends. Resolves when the flush succeeded or failed. */
-  async start(direct: boolean): Promise<void> {
+  async start(direct: boolean, isJoint = false): Promise<void> {
     const before = this.#flushes;
     const [taken, settled] = [signal(), signal()];
     const flush: Flush = {
       direct,
+      isJoint,
       begins: false,
       unflushedEnd: undefined,
       endPosition: 0,
@@ -175,7 +178,7 @@ export class Flusher {
    * @throws {NoSpaceError}
    * @throws {Error} The disk failed.
    */
-  async flushAll(isWanted: () => boolean): Promise<void> {
+  async flushAll(isWanted: () => boolean, isJoint = false): Promise<void> {
     const end = this.#log.unflushed.endIndex;
     // Batches that are truncated in the meantime need no flush.
     const isLeft = () => this.#log.unflushed.count > 0 && this.#log.unflushed.startIndex < end;
@@ -184,7 +187,7 @@ export class Flusher {
       if (!isLeft()) return;
       const start = this.#log.unflushed.startIndex;
       if (!isWanted()) return;
-      await this.start(false);
+      await this.start(false, isJoint);
       if (this.#broken) throw this.#broken;
       if (isLeft() && this.#log.unflushed.startIndex === start && this.#flushes.length === 0) {
         // Wait for the rollback before throwing, because the caller may then reject queued appends or close the folder.
@@ -208,7 +211,7 @@ export class Flusher {
     while (this.#held) await this.#held;
     // Don't flush after a failed change, because the state of the files is unknown.
     this.#broken ??= this.#context.failure();
-    const slot = new Slot(this.#context.flushSlots);
+    const slot = new Slot(this.#context.flushSlots, flush.isJoint);
     try {
       const taken = await this.#takeInOrder(flush, before, { slot, isTaken });
       if (!taken) return;
@@ -239,7 +242,7 @@ export class Flusher {
   ): Promise<FlushContents | undefined> {
     for (const { taken } of before) await taken;
     for (;;) {
-      await slot.acquire();
+      if (!flush.isJoint) await slot.acquire();
       if (this.#isStopped) return undefined;
       // rule truncate-before-flush: a pending truncation must be applied to the files before anything is written
       if (this.#log.openTruncation)
@@ -265,8 +268,8 @@ export class Flusher {
     if (this.#unsettled(before).length > 0) {
       slot.release();
       await Promise.all(before.map(({ settled }) => settled));
-      await slot.acquire();
     }
+    if (!slot.isHeld) await slot.acquire();
     // rule flush-needs-earlier-ones: a failed flush leaves a gap, so the batches after it must not count as durable
     return !this.#isStopped;
   }
@@ -412,19 +415,22 @@ export class Flusher {
 /** One of the slots that limit concurrent flushes. */
 class Slot {
   readonly #slots: Semaphore;
-  #held = false;
+  /** Joint flushes take turns with the others, which appends may be waiting for. */
+  readonly #party: string;
+  isHeld = false;
 
-  constructor(slots: Semaphore) {
+  constructor(slots: Semaphore, isJoint: boolean) {
     this.#slots = slots;
+    this.#party = isJoint ? "joint" : "";
   }
 
   async acquire(): Promise<void> {
-    await this.#slots.acquire();
-    this.#held = true;
+    await this.#slots.acquire(this.#party);
+    this.isHeld = true;
   }
 
   release(): void {
-    if (this.#held) this.#slots.release();
-    this.#held = false;
+    if (this.isHeld) this.#slots.release();
+    this.isHeld = false;
   }
 }

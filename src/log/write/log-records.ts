@@ -10,12 +10,14 @@ import type { Journal } from "../journal/journal.ts";
 import {
   noteBytes,
   type SegmentPosition,
+  stateBytes,
   writeFloor,
   writeNote,
   writeSegmentPosition,
+  writeState,
   writeVote,
 } from "../state/group-state.ts";
-import type { LogState } from "../state/log-state.ts";
+import { groupStateOf, type LogState } from "../state/log-state.ts";
 import type { Floor, Vote } from "../state/types.ts";
 import type { LogContext } from "./context.ts";
 
@@ -52,8 +54,11 @@ export function positionRecord(kind: RecordKind, position: SegmentPosition, flag
   };
 }
 
+/** The logs that each frame lists. A second state would undo the records between the two. */
+const listedBy = new WeakMap<FrameBuilder, Set<LogState>>();
+
 /**
- * Writes records of a log in one frame (one atomic write to the journal).
+ * Writes records of a log in one frame (one atomic write to the journal). The log must be listed or admitted.
  * @param written Called as soon as the records are durable, before the journal next writes a snapshot of all groups.
  * @throws {NoSpaceError} None of the records were written.
  * @throws {Error} The data folder failed.
@@ -67,9 +72,30 @@ export function writeRecords(
     // rule record-after-position: a pending flushed position describes the log as it was before these records, so it
     // must be written first
     if (!context.flushedPositions.writeOne(state.group, frame)) return false;
+    // rule list-before-record: a replay skips the records of a group that it doesn't know
+    if (state.listing === "admitted" && !addState(frame, state)) return false;
     return addRecords(frame, state, records);
   };
-  return writeUrgent(context.journal, add, written);
+  return writeUrgent(context.journal, add, () => {
+    state.listing = "listed";
+    written();
+  });
+}
+
+/** Lists an admitted log, and records its commit index. The record after the state only repeats a fact. */
+export function listLog(log: { state: LogState; context: LogContext }): Promise<void> {
+  return writeRecords(log, [{ kind: RecordKind.placed, bodyBytes: 0 }], () => {});
+}
+
+function addState(frame: FrameBuilder, log: LogState): boolean {
+  const listed = listedBy.get(frame) ?? new Set();
+  if (listed.has(log)) return true;
+  const state = groupStateOf(log);
+  const write = (into: Uint8Array, at: number) => writeState(into, at, state);
+  if (!addRecords(frame, log, [{ kind: RecordKind.state, bodyBytes: stateBytes(state), write }])) return false;
+  listedBy.set(frame, listed.add(log));
+  log.savedCommit = log.committed;
+  return true;
 }
 
 /** Adds all records to a frame. Adds none and returns false if they don't fit together. */

@@ -6,6 +6,7 @@
 import type { Clock } from "../../host/clock.ts";
 import { type BatchHeader, BatchKind } from "../../model/batch.ts";
 import { checkpointPayload } from "../format/batch-writer.ts";
+import { smallSegmentBytes } from "../format/format.ts";
 import type { Segments } from "../segments/segments.ts";
 import type { LogState } from "../state/log-state.ts";
 import type { Proposal, SegmentLimits } from "../state/types.ts";
@@ -15,6 +16,7 @@ export class Rolling {
   readonly #log: LogState;
   readonly #segments: Segments;
   readonly #clock: Clock;
+  readonly #isPacking: (() => boolean) | undefined;
   /** Without limits, segments roll only on request. */
   limits: SegmentLimits | undefined;
   /** Index of the segment's checkpoint. */
@@ -25,7 +27,8 @@ export class Rolling {
   /** Append time of the newest durable checkpoint, if known. */
   #durableSinceMicros: number | undefined;
 
-  constructor(log: LogState, segments: Segments, clock: Clock) {
+  constructor(log: LogState, segments: Segments, clock: Clock, isPacking?: () => boolean) {
+    this.#isPacking = isPacking;
     this.#log = log;
     this.#segments = segments;
     this.#clock = clock;
@@ -45,7 +48,8 @@ export class Rolling {
     if (!this.limits || !this.isBegun) return false;
     if (this.#bytes >= this.limits.maxBytes) return true;
     const since = this.#sinceMicros;
-    return since !== undefined && this.#clock.nowMicros() - since >= this.limits.maxAgeMicros;
+    if (since === undefined || this.#clock.nowMicros() - since < this.limits.maxAgeMicros) return false;
+    return !(this.#bytes < smallSegmentBytes && this.#isPacking?.() && this.limits.mayStaySmall?.());
   }
 
   /** The next checkpoint. */

@@ -13,7 +13,7 @@
 import { assert } from "../../base/assert.ts";
 import { none, orNone, pushed } from "../../base/lists.ts";
 import { BatchKind, type StoredBatch } from "../../model/batch.ts";
-import type { NoSpaceError } from "../../model/disk-errors.ts";
+import { NoSpaceError } from "../../model/disk-errors.ts";
 import { limitExceeded } from "../../model/errors.ts";
 import { batchMaxBytes, frameHeader, noteBody, noteMaxBytes, segmentPositionBody, voteBody } from "../format/format.ts";
 import { type FrameBuilder, recordBytes } from "../format/frame-writer.ts";
@@ -69,6 +69,8 @@ export class WriteQueue implements Contributor, FlushSource {
   #waiters: readonly Waiter[] = none;
   /** Number of log changes, such as truncations, that are running or waiting. No write begins until this is 0. */
   #holds = 0;
+  /** How many of those only wait for the log's listing, and so leave its end where it is. */
+  #listingHolds = 0;
   /** Why appends are rejected: the log was removed, or could not be created. */
   #closedBy: Error | undefined;
   /** The log no longer uses this queue. The journal may still call it, for a frame that has none of its batches. */
@@ -121,7 +123,7 @@ export class WriteQueue implements Contributor, FlushSource {
 
   /** Batches that have a position but are not durable, in order, starting at `fromIndex`. */
   *unsynced(fromIndex: number): Generator<StoredBatch> {
-    const waiting = this.#holds > 0 ? [] : this.#queued.positioned();
+    const waiting = this.#holds > this.#listingHolds ? [] : this.#queued.positioned();
     for (const pendings of [this.#flushing, this.#journaling, waiting]) {
       for (const { positioned } of pendings) if (positioned && positioned.index >= fromIndex) yield positioned;
     }
@@ -154,6 +156,11 @@ export class WriteQueue implements Contributor, FlushSource {
     this.#reject(this.#takeAll(), error);
   }
 
+  /** Rejects the appends that wait for `release`. */
+  rejectQueued(error: Error): void {
+    if (this.hasQueued) this.#rejectAll(error);
+  }
+
   /** Ends the use of this queue, unless it has any work or state. Returns whether it did. */
   retire(): boolean {
     const hasWork = this.hasQueued || this.#journaling.length + this.#waiters.length + this.#holds > 0;
@@ -162,12 +169,14 @@ export class WriteQueue implements Contributor, FlushSource {
   }
 
   /** Pauses writing until `release` is called. */
-  hold(): void {
+  hold({ isListing = false } = {}): void {
     this.#holds += 1;
+    if (isListing) this.#listingHolds += 1;
   }
 
   /** Resumes writing after a log change, such as a truncation. */
-  release(): void {
+  release({ isListing = false } = {}): void {
+    if (isListing) this.#listingHolds -= 1;
     // rule drop-prepared-checkpoint: the checkpoint was prepared for the old end of the log, which may have moved
     this.#dropDueCheckpoint();
     this.#rolling.changed();
@@ -353,8 +362,9 @@ export class WriteQueue implements Contributor, FlushSource {
     return all;
   }
 
-  #rejectAll(error: NoSpaceError): void {
-    this.#context.rejected(error);
+  #rejectAll(error: Error): void {
+    const isFull = error instanceof NoSpaceError;
+    if (isFull) this.#context.rejected(error);
     const { end } = this;
     const rejected = this.#takeAll();
     this.#journaled();
@@ -368,7 +378,7 @@ export class WriteQueue implements Contributor, FlushSource {
     // rule report-rolled-back-batches: replication may have sent these batches, and must learn that they are gone
     if (this.end.index < end.index) this.#events.rolledBack();
     for (const pending of rejected) {
-      this.#reject([pending], pending.appended ? new RolledBackError(error, pending.appended) : error);
+      this.#reject([pending], pending.appended && isFull ? new RolledBackError(error, pending.appended) : error);
     }
   }
 

@@ -3,6 +3,7 @@
  * @module
  */
 
+import { concurrently } from "../../base/concurrently.ts";
 import type { DiskReads } from "../../host/disk.ts";
 import type { Hash } from "../../host/hash.ts";
 import { numberedNames } from "../../log/disk/files.ts";
@@ -140,11 +141,7 @@ async function checkLogs(
   const waiting = others.filter(({ group }) => options.wants?.(group, names) ?? true);
   await options.sized?.(journal.bytes + segmentBytes(places, waiting));
   progress?.(journal.bytes);
-  const work = async () => {
-    for (let next = waiting.shift(); next; next = waiting.shift()) logs.push(await checkLog(next, context));
-  };
-  await Promise.all(Array.from({ length: atOnce }, work));
-  return logs.sort((a, b) => a.known.group - b.known.group);
+  return logs.concat(await concurrently(waiting, atOnce, (log) => checkLog(log, context)));
 }
 
 /**

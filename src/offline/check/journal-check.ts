@@ -14,6 +14,7 @@ import { JournalReplay, type ReplayedGroup } from "../../log/journal/journal-rep
 import type { RingPlace } from "../../log/journal/ring-place.ts";
 import { type Run, type SurveyedRing, surveyRing } from "../../log/journal/ring-scan.ts";
 import type { SegmentPosition } from "../../log/state/group-state.ts";
+import { PackedLogs } from "../../log/state/packed-logs.ts";
 import type { UnflushedBatch } from "../../log/state/unflushed.ts";
 import type { StoredBatch } from "../../model/batch.ts";
 import type { Finding } from "./finding.ts";
@@ -25,6 +26,7 @@ import {
   ringFileBytes,
   tornFrameAt,
 } from "./journal-frames.ts";
+import { AllGroups, checkTable } from "./table-check.ts";
 
 /** A batch and its location in the journal. */
 export interface JournaledBatch {
@@ -63,7 +65,10 @@ export interface CheckedJournal {
   readonly isClean: boolean;
   readonly frames: number;
   readonly bytes: number;
-  readonly groups: ReadonlyMap<number, ReplayedGroup>;
+  /** The listed and the packed groups. */
+  readonly groups: AllGroups;
+  /** Whether the folder has a table of logs, or had one. */
+  readonly hasTable: boolean;
   /** The state that the journal records for the stream whose id is `group`. */
   known(group: number): KnownLog | undefined;
   /** Closes the files. Journaled batches can't be read afterwards. */
@@ -89,8 +94,8 @@ export async function checkJournal(
     what: `${why}: the content of the lost frames is unknown`,
   }));
   const replayed = new JournalReplay(place.hash);
-  const isCorrupt = findings.length > 0;
-  const copies = isCorrupt ? new JournaledCopies() : undefined;
+  const hasLostFrames = findings.length > 0;
+  const copies = hasLostFrames ? new JournaledCopies() : undefined;
   let frames = 0;
   const fileBytes = ringFileBytes(ring.runs);
   let previousFrame = 0;
@@ -113,6 +118,11 @@ export async function checkJournal(
   }
   replayed.finish();
   if (ring.corruptions.some(({ mayHideNewest }) => mayHideNewest)) forgetOpenTruncations(replayed.groups);
+  const table = await checkTable(place, replayed, { hasLostFrames });
+  const groups = new AllGroups(replayed.groups, table?.packed ?? new PackedLogs());
+  if (table?.finding) findings.push(table.finding);
+  // rule corrupt-table-is-corrupt-journal: a replica that has lost its vote needs a new disk id, or it could vote twice
+  const isCorrupt = hasLostFrames || table?.finding !== undefined;
   const torn = await tornFrameAt(ring);
   if (torn !== undefined && !isCorrupt) {
     const what =
@@ -125,11 +135,12 @@ export async function checkJournal(
     findings,
     isCorrupt,
     frames,
-    groups: replayed.groups,
+    groups,
+    hasTable: table !== undefined,
     isClean: ring.newest?.lastKind === FrameKind.clean && !isCorrupt,
     bytes: ring.runs.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0),
     known: (group) => {
-      const known = replayed.groups.get(group);
+      const known = groups.get(group);
       return known && knownLog(group, known, copies?.of(group, known, read) ?? unflushedOf(group, known, read));
     },
     close: async () => {
@@ -143,7 +154,7 @@ export async function checkJournal(
  * the end of a truncation. The segments may have received acknowledged batches since then, and repeating the truncation
  * would remove those batches.
  */
-export function forgetOpenTruncations(groups: CheckedJournal["groups"]): void {
+export function forgetOpenTruncations(groups: Pick<AllGroups, "values">): void {
   for (const { state } of groups.values()) state.openTruncation = undefined;
 }
 

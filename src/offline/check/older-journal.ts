@@ -20,7 +20,7 @@ function isNewer(journal: CheckedJournal, { folder, segment, misnamed }: PlacedF
   const log = journal.groups.get(folder.group);
   if (log) {
     // After a crash, segments may extend beyond the log end that the journal has recorded.
-    if (!journal.isClean) return false;
+    if (!journal.isClean && !journal.groups.isPacked(folder.group)) return false;
     if (folder.logNumber !== log.logNumber || segment.firstIndex <= log.end.index) return false;
     const { base, flushed, openTruncation } = log.state;
     // An unfinished truncation leaves segments beyond the end of the log.

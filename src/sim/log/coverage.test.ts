@@ -2,11 +2,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RecordKind } from "../../log/format/format.ts";
-import { mustHappen } from "./coverage.ts";
+import { mustHappen, packingEvents } from "./coverage.ts";
 
 test("each kind of record must be written and replayed", () => {
+  const events = [...mustHappen, ...packingEvents];
   const missing = Object.keys(RecordKind).filter(
-    (name) => !mustHappen.includes(`record written: ${name}`) || !mustHappen.includes(`record replayed: ${name}`),
+    (name) => !events.includes(`record written: ${name}`) || !events.includes(`record replayed: ${name}`),
   );
   assert.deepEqual(missing, []);
 });

@@ -116,6 +116,15 @@ export const mustHappen: readonly string[] = [
   "corruption: repaired",
 ];
 
+/** Events that only the profile `packed` produces. */
+export const packingEvents: readonly string[] = [
+  ...["table", "packed"].flatMap((name) => [`record written: ${name}`, `record replayed: ${name}`]),
+  ...ways.map((way) => `corruption planted: table, ${way}`),
+  "objects of a packed log dropped",
+  "rejected: journal_snapshot_max_bytes",
+  "rejected: ENOSPC_INODES",
+];
+
 /** Events so rare that a few thousand runs may miss them. */
 export const seldom: readonly string[] = [
   ...[rarest, "change rejected: truncate suffix", "change rejected: truncate prefix", "change rejected: install"],

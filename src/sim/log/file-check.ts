@@ -6,7 +6,7 @@
 
 import { readU32 } from "../../base/bytes.ts";
 import { hasValidHeader } from "../../log/format/batch-reader.ts";
-import { batchHeader, indexName, parseSegmentName, segmentName } from "../../log/format/format.ts";
+import { batchHeader, indexName, parseSegmentName, segmentName, tableFile } from "../../log/format/format.ts";
 import { BatchKind } from "../../model/batch.ts";
 import { must } from "../common/must.ts";
 import { FolderNode } from "../storage/folder-node.ts";
@@ -22,6 +22,8 @@ export function checkFiles(world: LogWorld): void {
     must(logs.length <= 1, `group ${group} has more than one log: ${logs.join(" and ")}`);
     for (const log of logs) checkLog(model, namesIn(world, `/data/groups/${group}/${log}`));
   }
+  const tables = namesIn(world, "/data/journal").filter((name) => name.startsWith(tableFile.prefix));
+  must(tables.length <= 1, `old tables remain: ${tables.join(" ")}`);
   const leftover = namesIn(world, "/data/leftover");
   must(leftover.length === 0, `deleted files remain: ${leftover.join(" ")}`);
 }

@@ -4,6 +4,7 @@
  * @module
  */
 import { present } from "../../base/assert.ts";
+import type { LogFacts } from "../../log/state/types.ts";
 import { NoSpaceError } from "../../model/disk-errors.ts";
 import { must } from "../common/must.ts";
 import { SimRandom } from "../common/random.ts";
@@ -62,6 +63,7 @@ export class LogLoad {
       return;
     }
     const load = random.pick([first, ...rest]);
+    if (plan.releases !== undefined && random.chance(plan.releases)) return await this.#release(load, random);
     const { model } = load;
     // Draw this step's action now, before the awaits below.
     const [what, change] = [random.fraction(), random.chance(plan.changes)];
@@ -75,6 +77,24 @@ export class LogLoad {
     else if (what < 0.25 && model.isFollower) this.#commit(load, random);
     else if (what < 0.28) await this.#beginTerm(load);
     else await this.#append(load, random);
+  }
+
+  /** Gives up an idle log, and fetches it again. Its facts must be the same, with or without objects. */
+  async #release(load: GroupLoad, random: SimRandom): Promise<void> {
+    const { folder, world, hasFailed, sleep } = this.#context;
+    const { model, log } = load;
+    await this.#quiet();
+    if (load.hasEnded || model.stage !== "made" || model.change || model.isCorrupted || hasFailed()) return;
+    load.hasEnded = true;
+    load.reads.end();
+    if (random.chance(0.5)) log.setHints({ flags: random.between(0, 2 ** 14 - 1), dueS: random.word() });
+    const before = factsOf(log);
+    log.detach();
+    await sleep(random.skewed(0, 100));
+    const facts = factsOf(present(folder.peek(model.group), `group ${model.group} is gone`));
+    const next = this.#follow(model).log;
+    must(facts === before && factsOf(next) === before, `group ${model.group} changed from ${before} to ${facts}`);
+    if (next !== log) world.disk.count("objects of a packed log dropped");
   }
 
   /**
@@ -113,6 +133,7 @@ export class LogLoad {
     await this.#quiet();
     if (disk.totalBytes < plan.volumeBytes * 4 && plan.fills > 0 && random.chance(0.5)) {
       disk.totalBytes = plan.volumeBytes * 4;
+      disk.totalInodes = undefined;
       for (const load of this.#loads.values()) if (!load.hasEnded) await this.#appendAgain(load);
       await this.#quiet();
     }
@@ -239,6 +260,11 @@ export class LogLoad {
 
   #fillVolume(random: SimRandom): void {
     const { disk, trace, plan } = this.#context.world;
+    if (plan.releases !== undefined && random.chance(0.5)) {
+      disk.totalInodes = random.chance(0.5) ? undefined : disk.usedInodes + random.skewed(0, 8);
+      trace?.(`the volume has ${disk.space.freeInodes} inodes free`);
+      return;
+    }
     const used = disk.space.totalBytes - disk.space.freeBytes;
     disk.totalBytes = random.chance(0.5) ? plan.volumeBytes : used + random.skewed(0, 8 * plan.largeMaxBytes);
     trace?.(`the volume has ${disk.space.freeBytes} bytes free`);
@@ -260,4 +286,11 @@ export class LogLoad {
     }
     must(false, `group ${model.group} accepts no appends although space was freed`);
   }
+}
+
+function factsOf(log: LogFacts): string {
+  const { base, knownCommit, generation, note, storedBytes, hints, durableEnd } = log;
+  const { index, offset, term, appendTimeMicros, digest } = durableEnd;
+  const end = [index, offset, term, appendTimeMicros, ...digest];
+  return JSON.stringify([base, knownCommit, generation, [...note], storedBytes, hints, end, log.segmentSizes()]);
 }

@@ -49,6 +49,8 @@ export interface LogPlan {
   readonly endings: EndingPlan;
   /** Per append: the batches come from a leader on another node. */
   readonly replicatedAppends: number;
+  /** Per step: an idle log is given up, so that its objects may be dropped. If set, the folder packs its logs. */
+  readonly releases?: number;
 }
 
 /** How processes end. Most are stopped by a kill or a power cut after a random number of disk calls. */
@@ -77,10 +79,10 @@ export interface EndingPlan {
 }
 
 /**
- * The disk calls that count toward the end of a process: all calls, calls on segments and their folders, or
+ * The disk calls that count toward the end of a process: all calls, calls on segments and their folders, calls on tables, or
  * `rotations`: the writes with which the journal switches to another file.
  */
-export type Counted = "all" | "segments" | "rotations";
+export type Counted = "all" | "segments" | "tables" | "rotations";
 
 /** How a process ends. */
 export interface Ending {

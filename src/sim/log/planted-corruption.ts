@@ -14,8 +14,10 @@ import { allZero, sameBytes } from "../../base/bytes.ts";
 import { readId } from "../../log/format/folder-id.ts";
 import { frameHeader, idFile, journalIndexFile, parseSegmentName } from "../../log/format/format.ts";
 import { FrameReader } from "../../log/format/frame-reader.ts";
-import { JournalReplay, type ReplayedGroup } from "../../log/journal/journal-replay.ts";
+import { JournalReplay, type ReplayedGroup, replayedGroup } from "../../log/journal/journal-replay.ts";
 import { replay, type ScannedRing, scanRing } from "../../log/journal/ring-scan.ts";
+import { readTable, tablePath } from "../../log/journal/table-file.ts";
+import { PackedLogs } from "../../log/state/packed-logs.ts";
 import { must } from "../common/must.ts";
 import type { SimRandom } from "../common/random.ts";
 import { FileNode } from "../storage/file-node.ts";
@@ -25,7 +27,9 @@ import type { LogWorld, PlantedCorruption } from "./world.ts";
 
 /** Corrupts a random file, if there is one, and marks the affected group as corrupted in the model. */
 export async function plantCorruption(world: LogWorld, random: SimRandom): Promise<PlantedCorruption | undefined> {
-  const kind = random.pick(["segment", "segment", "segment", "index", "index", "journal", "journal", "id"] as const);
+  const isTable = world.plan.releases !== undefined && random.chance(0.25);
+  const kinds = ["segment", "segment", "segment", "index", "index", "journal", "journal", "id"] as const;
+  const kind = isTable ? "table" : random.pick(kinds);
   const planted = await plantIn[kind](world, random);
   if (!planted) return undefined;
   world.disk.count(`corruption planted: ${kind}, ${planted.what}`);
@@ -52,10 +56,15 @@ export function takeJournalIndex({ disk }: LogWorld): (() => void) | undefined {
 
 type Planter = (world: LogWorld, random: SimRandom) => Promise<PlantedCorruption | undefined>;
 
-const plantIn: Record<"segment" | "index" | "journal" | "id", Planter> = {
+const plantIn: Record<"segment" | "index" | "journal" | "table" | "id", Planter> = {
   segment: plantInSegment,
   index: plantInIndex,
   journal: plantInJournal,
+  table: async (world, random) => {
+    const { table } = isJournalSynced(world) ? await replayed(world) : {};
+    const path = tablePath("/data/journal", table?.number ?? 0);
+    return table && corrupt(world, random, { path, from: 0, to: table.bytes, failsStart: true });
+  },
   id: async (world, random) => {
     // Don't remove the id file of a data folder that has no writes yet: such a folder would simply be created again.
     const ways: readonly Way[] = isUsed(world) ? ["flip", "truncate", "remove"] : ["flip", "truncate"];
@@ -157,13 +166,19 @@ async function scanned(world: LogWorld) {
   return { place, ring, reader };
 }
 
-/** The journal's state, as the next process will find it at startup. */
+/** The state of all listed and packed logs, as the next process will find it at startup. */
 async function replayed(world: LogWorld): Promise<JournalReplay> {
   const { place, ring } = await scanned(world);
   const found = new JournalReplay(world.hash);
   const fileBytes = world.plan.settings.journalFileBytes;
   for await (const frame of replay(place, ring, fileBytes)) found.apply(frame);
   found.finish();
+  const packed = new PackedLogs();
+  if (found.table) await readTable(place, found.table, { into: packed });
+  for (const group of world.groups.keys()) {
+    const row = found.groups.has(group) || found.gone.has(group) ? undefined : packed.get(group);
+    if (row) found.groups.set(group, replayedGroup(row.logNumber, row.state, row.state.end));
+  }
   return found;
 }
 

@@ -4,6 +4,8 @@
  */
 
 import { openDataFolder } from "../../log/data-folder.ts";
+import { tableFile } from "../../log/format/format.ts";
+import { stateless } from "../../log/state/log-state.ts";
 import type { DataFolder } from "../../log/state/types.ts";
 import { DataFolderError, DiskError, NoSpaceError } from "../../model/disk-errors.ts";
 import { must } from "../common/must.ts";
@@ -98,6 +100,7 @@ export class LogProcess {
     const context = this.#contextOf(folder);
     await this.#checkGroups(context);
     this.#folder = folder;
+    if (this.#world.plan.releases !== undefined) folder.allowPacking(() => false);
     const load = new LogLoad(context);
     await load.run(this.#script.number, this.#script.steps);
     await load.drain();
@@ -171,6 +174,7 @@ export class LogProcess {
       const mayReject = !this.#world.isMade || plan.copyOnWrite;
       if (!(error instanceof NoSpaceError) || !mayReject) throw error;
       disk.totalBytes = plan.volumeBytes * 4;
+      disk.totalInodes = undefined;
       disk.count("start rejected: no space");
       return "failed";
     }
@@ -223,6 +227,10 @@ export class LogProcess {
   ): Promise<void> {
     const { group } = model;
     model.promises.found(log);
+    // Keeps the objects of a packed log.
+    log.attach({ ...stateless });
+    // A start doesn't look at the files of a packed log.
+    if (model.isCorrupted && this.#world.plan.releases !== undefined) await log.termAt(log.base.index).catch(() => {});
     if (log.corruption !== undefined) {
       must(model.isCorrupted, `group ${group} is reported as corrupt: ${log.corruption}`);
       this.#world.disk.count("corruption: reported at startup");
@@ -245,6 +253,8 @@ function counterOf(counted: Counted): (what: string, path: string) => boolean {
       return () => true;
     case "segments":
       return (_, path) => path.startsWith(`${folderPath}/groups/`);
+    case "tables":
+      return (_, path) => path.startsWith(`${folderPath}/journal/${tableFile.prefix}`);
     case "rotations": {
       let last: string | undefined;
       return (what, path) => {

@@ -7,10 +7,11 @@ import type { SimRandom } from "../common/random.ts";
 import type { FaultKind, LogPlan } from "./plan.ts";
 
 /** Each profile is named after the event that it makes frequent. */
-export type Profile = "cuts" | "ring" | "kept" | "full";
+export type Profile = "cuts" | "ring" | "kept" | "full" | "packed";
 
 interface Steering {
-  readonly faultKind: FaultKind;
+  /** By default it is drawn. */
+  readonly faultKind?: FaultKind;
   /** Returns the values that override the random plan. */
   readonly steer: (random: SimRandom, plan: LogPlan) => Partial<LogPlan>;
 }
@@ -23,9 +24,10 @@ export const profiles: Readonly<Record<Profile, Steering>> = {
   ring: { faultKind: "none", steer: ring },
   kept: { faultKind: "sync", steer: kept },
   full: { faultKind: "space", steer: full },
+  packed: { steer: packed },
 };
 
-export const profileNames: readonly Profile[] = ["cuts", "ring", "kept", "full"];
+export const profileNames: readonly Profile[] = ["cuts", "ring", "kept", "full", "packed"];
 
 /** Many truncations of small segments, in many short processes, some with failing disks. */
 function cuts(random: SimRandom, { settings, endings }: LogPlan): Partial<LogPlan> {
@@ -158,5 +160,25 @@ function full(random: SimRandom, { settings, endings }: LogPlan): Partial<LogPla
       powerCuts: 0.1,
       afterWork: 0.6,
     },
+  };
+}
+
+/** Many logs with little room in the journal's snapshots. Some processes end while they write a table. */
+function packed(random: SimRandom, { settings, endings, faultKind }: LogPlan): Partial<LogPlan> {
+  return {
+    stepsMin: 15,
+    stepsMax: random.pick([30, 60, 120]),
+    settings: {
+      ...settings,
+      snapshotMaxBytes: random.pick([2500, 4000, 16_000]),
+      packAtLogs: random.pick([1, 1, 3, 100]),
+      unusedLogsMax: random.pick([0, 0, 2]),
+    },
+    releases: random.pick([0.1, 0.4]),
+    groupsMax: random.pick([3, 8, 16]),
+    creations: 0.3,
+    fills: faultKind === "space" ? random.pick([0.02, 0.1]) : 0,
+    pauseMaxMs: random.pick([5, 40, 400, 2000]),
+    endings: { ...endings, countedOnly: random.pick(["tables", "tables", "segments"]), lateMax: 2500, afterWork: 0.2 },
   };
 }

@@ -55,12 +55,15 @@ function* shorterProcesses(process: ProcessScript): Generator<ProcessScript> {
 
 const letters = { close: "c", kill: "k", "power cut": "p" } as const;
 const kinds = { c: "close", k: "kill", p: "power cut" } as const;
-const countedLetters = { all: "", segments: "s", rotations: "t" } as const satisfies Record<Counted, string>;
+const countedLetters = { all: "", segments: "s", tables: "b", rotations: "t" } as const satisfies Record<
+  Counted,
+  string
+>;
 
 /**
  * Formats a script as one word, such as `0k35+:0-4,7/1c:0,1`. For each process, it gives the process's number, how it
  * ends, the disk call at which it ends, and its steps. An `s` after the disk call means that only calls on segments
- * count, and a `t` that only switches to another journal file count. A `+` means that a power cut follows.
+ * count, a `b` only those on tables, and a `t` only switches to another journal file. A `+` means that a power cut follows.
  */
 export function scriptText(script: RunScript): string {
   return script
@@ -74,7 +77,7 @@ export function scriptText(script: RunScript): string {
 /** Parses the output of `scriptText`. @throws {RangeError} if the text is invalid. */
 export function readScript(text: string): RunScript {
   return text.split("/").map((process) => {
-    const found = /^(\d+)([ckp])(\d*)([st]?)(\+?):([\d,-]*)$/.exec(process) ?? [];
+    const found = /^(\d+)([ckp])(\d*)([sbt]?)(\+?):([\d,-]*)$/.exec(process) ?? [];
     const [, number, letter, call, counts, plus, steps = ""] = found;
     if (letter !== "c" && letter !== "k" && letter !== "p")
       throw new RangeError(`"${process}" is not a valid process in a run script. Example: 0k35+:0-4,7`);
@@ -82,7 +85,7 @@ export function readScript(text: string): RunScript {
       number: Number(number),
       kind: kinds[letter],
       atCall: call ? Number(call) : Number.POSITIVE_INFINITY,
-      counts: counts === "s" ? "segments" : counts === "t" ? "rotations" : "all",
+      counts: counts === "s" ? "segments" : counts === "b" ? "tables" : counts === "t" ? "rotations" : "all",
       powerCutAfter: plus === "+",
       steps: numbersIn(steps),
     };

@@ -118,6 +118,7 @@ async function runProcess(world: LogWorld, process: ProcessScript): Promise<Proc
 async function runLastProcess(world: LogWorld): Promise<void> {
   const { disk, plan } = world;
   disk.totalBytes = plan.volumeBytes * 4;
+  disk.totalInodes = undefined;
   const ending = { kind: "close", atCall: Number.POSITIVE_INFINITY } as const;
   const process = {
     ...ending,

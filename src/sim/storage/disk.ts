@@ -11,6 +11,7 @@
 import { assert } from "../../base/assert.ts";
 import type { Disk, DiskFile, DiskSpace, FolderLock, OpenOptions } from "../../host/disk.ts";
 import type { Hash } from "../../host/hash.ts";
+import { noInodes } from "../../model/disk-advice.ts";
 import { DiskError, NoSpaceError } from "../../model/disk-errors.ts";
 import type { SimRandom } from "../common/random.ts";
 import type { Timeline } from "../common/timeline.ts";
@@ -60,6 +61,8 @@ export class SimDisk {
   readonly tally: Tally;
   /** Size of the volume. A run may change it. */
   totalBytes: number;
+  /** How many files and folders the volume can hold; undefined if there is no fixed number. A run may change it. */
+  totalInodes: number | undefined;
   /** The space that other programs take. */
   foreignBytes = 0;
   /** Factor for the duration of each call. */
@@ -74,6 +77,7 @@ export class SimDisk {
   readonly #processes = new Set<ProcessDisk>();
   readonly #locks = new Map<string, ProcessDisk>();
   #usedBytes = 0;
+  #usedInodes = 0;
 
   constructor(options: { timeline: Timeline; random: SimRandom; totalBytes: number; tally: Tally }) {
     this.timeline = options.timeline;
@@ -159,10 +163,14 @@ export class SimDisk {
   }
 
   get space(): DiskSpace {
-    return {
-      freeBytes: Math.max(this.totalBytes - this.foreignBytes - this.#usedBytes, 0),
-      totalBytes: this.totalBytes,
-    };
+    const { totalBytes, totalInodes } = this;
+    const space = { freeBytes: Math.max(totalBytes - this.foreignBytes - this.#usedBytes, 0), totalBytes };
+    if (totalInodes === undefined) return space;
+    return { ...space, freeInodes: Math.max(totalInodes - this.#usedInodes, 0), totalInodes };
+  }
+
+  get usedInodes(): number {
+    return this.#usedInodes;
   }
 
   /** The file or folder at this path, if there is one. */
@@ -186,14 +194,14 @@ export class SimDisk {
     for (let depth = 1; depth <= parts.length; depth++) {
       const { folder, name } = this.above(`/${parts.slice(0, depth).join("/")}`);
       if (folder.names.has(name)) continue;
-      this.allocate(blockBytes, path);
+      this.#allocateInode(blockBytes, path);
       folder.set(name, new FolderNode());
     }
   }
 
   makeFile(path: string): FileNode {
     const { folder, name } = this.above(path);
-    this.allocate(0, path);
+    this.#allocateInode(0, path);
     const file = new FileNode();
     folder.set(name, file);
     return file;
@@ -264,6 +272,12 @@ export class SimDisk {
     this.#usedBytes += bytes;
   }
 
+  #allocateInode(bytes: number, path: string): void {
+    if (this.space.freeInodes === 0) throw new NoSpaceError(`${path}: no inode left`, noInodes);
+    this.allocate(bytes, path);
+    this.#usedInodes += 1;
+  }
+
   /**
    * Simulates a failed write-back. A random file loses some of its dirty pages. If `only` is given, the file at that
    * path loses all of them.
@@ -283,7 +297,9 @@ export class SimDisk {
 
   #recount(): void {
     this.#usedBytes = 0;
+    this.#usedInodes = 0;
     for (const { node } of nodesBelow(this.#root)) {
+      this.#usedInodes += 1;
       this.#usedBytes += node instanceof FileNode ? blocks(node.size) : blockBytes;
     }
   }

@@ -43,6 +43,139 @@ export const log: Mutants = {
       instead: "",
       fails: "test/sim/executions-index.quick.test.ts > a flush fails on a corrupt header, and writes nothing",
     },
+    // The table of logs.
+    {
+      broken: "a record of a packed log is written without its state",
+      rule: "list-before-record",
+      instead: "",
+      fails: "test/sim/executions-packing.quick.test.ts > is listed before its vote",
+    },
+    {
+      broken: "a packed log accepts appends without being listed",
+      rule: "list-before-append",
+      instead: "",
+      fails: "test/sim/executions-packing.quick.test.ts > is listed before an append",
+    },
+    {
+      broken: "a packed log gets a new folder without being listed",
+      rule: "list-before-change",
+      instead: "",
+      fails: "test/sim/executions-packing.quick.test.ts > is listed before it is replaced",
+    },
+    {
+      broken: "the journal names a table that is not synced",
+      rule: "sync-table",
+      instead: "",
+      fails: "test/sim/executions-packing.quick.test.ts > keeps its state and its files",
+    },
+    {
+      broken: "the journal names a table whose name is not synced",
+      rule: "sync-table-name",
+      instead: "",
+      fails: "test/sim/executions-packing.quick.test.ts > keeps its state and its files",
+    },
+    {
+      broken: "a new table overwrites the one in force",
+      rule: "new-table-number",
+      instead: "const number = 1;",
+      fails: "test/sim/executions-packing.quick.test.ts > stays in force until the journal names the next one",
+    },
+    {
+      broken: "a log that has changed is packed",
+      rule: "pack-only-unchanged",
+      instead: "packed = [...commits.keys()];",
+      fails: "test/sim/executions-packing.quick.test.ts > if it changes while the table is written",
+    },
+    {
+      broken: "a change is written as if the log's row were still current",
+      rule: "change-cancels-packing",
+      instead: "",
+      fails: "test/sim/executions-packing.quick.test.ts > lists itself again if it changes during the table's frame",
+    },
+    {
+      broken: "a log is packed while its vote is written",
+      rule: "pack-after-saves",
+      instead: "",
+      fails: "test/sim/executions-packing.quick.test.ts > if its vote waits for the table's frame",
+    },
+    {
+      broken: "a log is packed before its removed files are synced",
+      rule: "pack-after-removals",
+      instead: "",
+      fails: "test/sim/executions-packing.quick.test.ts > before its removed files are synced",
+    },
+    {
+      broken: "a log is packed beside the folder of its previous log",
+      rule: "pack-without-leftovers",
+      instead: "",
+      fails: "test/sim/executions-packing.quick.test.ts > while the folder of its previous log is left",
+    },
+    {
+      broken: "a snapshot omits the deleted rows",
+      rule: "snapshot-repeats-gone",
+      instead: "",
+      fails: "test/sim/executions-packing.quick.test.ts > stays deleted after a snapshot",
+    },
+    {
+      broken: "a new table cancels the deletions since its beginning",
+      rule: "gone-outlasts-table",
+      instead: "this.#gone = new Set();",
+      fails: "test/sim/executions-packing.quick.test.ts > stays deleted although the next table has its row",
+    },
+    {
+      broken: "a deletion voids the row of a log that was created again",
+      rule: "creation-cancels-gone",
+      instead: "",
+      fails: "test/sim/executions-packing.quick.test.ts > can be created and packed again",
+    },
+    {
+      broken: "a node starts with a corrupt table",
+      rule: "corrupt-table-stops-start",
+      instead: "",
+      fails: "test/sim/executions-packing.quick.test.ts > stops a start if it is corrupt",
+    },
+    {
+      broken: "a repair keeps the disk id although the table is corrupt",
+      rule: "corrupt-table-is-corrupt-journal",
+      instead: "const isCorrupt = hasLostFrames;",
+      fails: "test/sim/executions-packing.quick.test.ts > stops a start if it is corrupt",
+    },
+    {
+      broken: "the scrub leaves a corrupt table in force",
+      rule: "scrub-rewrites-table",
+      instead: "",
+      fails: "test/sim/executions-packing.quick.test.ts > is rewritten if the scrub finds it corrupt",
+    },
+    {
+      broken: "a start removes the folders of packed logs",
+      rule: "row-keeps-folder",
+      instead: "",
+      fails: "test/sim/executions-packing.quick.test.ts > keeps its state and its files",
+    },
+    {
+      broken: "a start misses that a packed log has no folder",
+      rule: "row-needs-folder",
+      instead: "",
+      fails: "test/sim/executions-packing.quick.test.ts > without a folder is corrupt from the start",
+    },
+    {
+      broken: "a packed log is read without a check of its files",
+      rule: "check-before-read",
+      instead: "",
+      fails: "test/sim/executions-packing.quick.test.ts > with a short segment fails its first read",
+    },
+    {
+      broken: "a packed log is written without a check of its files",
+      rule: "check-before-write",
+      instead: "await undefined;",
+      fails: "test/sim/executions-packing.quick.test.ts > with a short segment fails its first append",
+    },
+    {
+      broken: "the dropped objects of a log accept appends",
+      rule: "dropped-log-rejects-use",
+      instead: "",
+      fails: "test/sim/executions-packing.quick.test.ts > loses its objects once it is detached",
+    },
     // Purges.
     {
       broken: "a purge frees files without overwriting them",
@@ -734,7 +867,7 @@ export const log: Mutants = {
     {
       broken: "a snapshot lists a group whose deletion is durable",
       rule: "drop-group-at-once",
-      instead: "void removeGroup(this.#options.disk, this.#options.path, log.group).then(() => this.#drop(log));",
+      instead: "void removeGroup(this.#options.disk, this.#options.path, log.group).then(() => this.#logs.drop(log));",
       fails: "test/sim/executions-changes.quick.test.ts > is not listed by a snapshot that follows its record",
     },
     {
@@ -787,7 +920,7 @@ export const log: Mutants = {
     {
       broken: "a rebuilt log inherits the flushed position of the lost one",
       rule: "forget-lost-position",
-      instead: "this.flushedPositions.drop(log.group);",
+      instead: "this.#context.flushedPositions.drop(log.group);",
       fails: "test/sim/executions-rebuild.quick.test.ts > does not inherit the old flushed position",
     },
 

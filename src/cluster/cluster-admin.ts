@@ -41,6 +41,8 @@ interface AdminWork<T> {
   readonly here: () => Promise<T>;
   readonly there: (leader: LeaderChanges) => Promise<T>;
   readonly maxMs?: number;
+  /** Whether its time grows with the number of streams. */
+  readonly visitsAll?: boolean;
 }
 
 const what = "Cannot change the cluster";
@@ -48,6 +50,8 @@ const what = "Cannot change the cluster";
 const changeMaxMs = 15_000;
 /** A recovery gets more time, because it makes several changes. */
 const recoveryMaxMs = 60_000;
+/** Among very many streams, a change that visits all may take this long for each. A recovery asks all nodes about them, several times. */
+const maxMsPerStream = 1;
 
 export class ClusterAdmin implements ClusterChanges {
   readonly features: Features;
@@ -107,6 +111,7 @@ export class ClusterAdmin implements ClusterChanges {
     return this.#administer(requester, {
       here: () => transfer(this.#context, request),
       there: (leader) => leader.transferLeadership(request),
+      visitsAll: true,
     });
   }
 
@@ -116,6 +121,7 @@ export class ClusterAdmin implements ClusterChanges {
     return await this.#administer(requester, {
       here: () => (request.accepted ? this.#recoverAlone(request) : recoverStreams(this.#context, request)),
       there: (leader) => leader.recoverStreams(request),
+      visitsAll: true,
       maxMs: recoveryMaxMs,
     });
   }
@@ -166,8 +172,9 @@ export class ClusterAdmin implements ClusterChanges {
 
   /** Runs the work at the leader, or tells the operator at once why there is none. */
   async #administer<T>(requester: Requester, work: AdminWork<T>): Promise<T> {
-    const { route, at } = this.#options;
-    const { here, maxMs = changeMaxMs } = work;
+    const { streams, route, at } = this.#options;
+    const { here } = work;
+    const maxMs = Math.max(work.maxMs ?? changeMaxMs, work.visitsAll ? maxMsPerStream * streams.catalogue.size : 0);
     const there = (node: NodeId, callOptions: PeerCallOptions) =>
       work.there(at(node, callOptions)).catch((error: unknown) => {
         if (!(error instanceof NoResponseError)) throw error;

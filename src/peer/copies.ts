@@ -59,6 +59,8 @@ export async function askRange(
 /** Selects a part of a node's copies. */
 export interface CopiesPage {
   readonly fromGroup: number;
+  /** Exclusive. */
+  readonly endGroup?: number;
   readonly maxCount: number;
   readonly withPlaceholders: boolean;
   /** Whatever their voters. */

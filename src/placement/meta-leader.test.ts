@@ -16,8 +16,8 @@ function leaderOf(count: number, nodes: readonly string[], isDeleting = false) {
   });
   const catalogue = catalogueOf(streams, ["many_streams"]);
   const seen = { visits: 0, polls: 0 };
-  const all = catalogue.streams.bind(catalogue);
-  catalogue.streams = () => {
+  const all = catalogue.scan.bind(catalogue);
+  catalogue.scan = () => {
     seen.visits += 1;
     return all();
   };
@@ -56,6 +56,7 @@ function leaderOf(count: number, nodes: readonly string[], isDeleting = false) {
   const rounds = async (number: number) => {
     for (let round = 0; round < number; round++) {
       leader.round(members());
+      await clock.pass(0);
       await new Promise(setImmediate);
       await clock.pass(500);
     }
@@ -72,8 +73,9 @@ describe("the leader of _meta", () => {
     await rounds(100);
     assert.deepEqual(seen, { visits: 0, polls: 0 });
     voters.push("d");
-    await rounds(20);
+    await rounds(22);
     assert.equal(catalogue.placement.loads.get("d")?.replicas, 9_000);
+    assert.equal(seen.visits, 2, "one pass serves 18 batches, and another confirms the result");
   });
 
   test("checks the placements of many streams only now and then while streams are deleted", async () => {

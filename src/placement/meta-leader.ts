@@ -9,6 +9,7 @@ import type { MetaChange } from "../catalogue/change.ts";
 import type { Clock } from "../host/clock.ts";
 import { type Member, type MemberList, mayBeUp, replicasSlack } from "../model/member.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
+import { defaultThresholds } from "../model/thresholds.ts";
 import type { Group } from "../raft/group.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
@@ -16,9 +17,10 @@ import type { LocalStreams } from "../stream/local-streams.ts";
 import { type MetaLog, metaGroup } from "../stream/meta-log.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import { splitCreation } from "../wire/split-creation.ts";
-import { replicaCount } from "./candidates.ts";
+import { type Candidates, replicaCount } from "./candidates.ts";
 import { nextObservers } from "./known-observers.ts";
 import { nodesOf } from "./nodes-of.ts";
+import { PlacedGroups } from "./placed-groups.ts";
 import { evenLeaders, type PlacedGroup, rebalance } from "./rebalance.ts";
 import { ReplicationFactors } from "./replication-factors.ts";
 
@@ -53,6 +55,11 @@ const balanceForMs = 5_000;
 const pausePerStreamMs = 0.5;
 /** Placements are checked at least this often, because the nodes of a stream without a placement change unnoticed. */
 const checkEveryMs = 60_000;
+/** Among very many streams, those checks are rarer. A check takes a microsecond or two for each stream. */
+const checkEveryMsPerStream = 2;
+/** Among many streams, a new factor waits this long for each of them. Each failed poll counts as one. */
+const factorPausePerStreamMs = 0.02;
+const { fewStreamsMax } = defaultThresholds;
 
 /** A check that found all placements in order, and what it depended on. */
 interface Check {
@@ -62,6 +69,18 @@ interface Check {
   readonly factorsVersion: number;
   /** The voters, their regions and states, and whether leaders were being balanced. */
   readonly cluster: string;
+}
+
+/** The streams as a pass has read them, and what was known when it began. */
+interface Reading {
+  readonly groups: PlacedGroups;
+  readonly check: Check;
+  readonly isBalancing: boolean;
+  /** Whether all streams are placed if a plan changes none. */
+  readonly mayComplete: boolean;
+  readonly catalogueEnd: number;
+  /** Whether a plan has used it. It then lacks the changes that others have made since. */
+  isUsed: boolean;
 }
 
 export class MetaLeader {
@@ -86,6 +105,8 @@ export class MetaLeader {
   #change = { cluster: "", end: 0, isSpread: false };
   /** The latest voters for which all streams were placed, and the catalogue's end at that time. */
   #placed: { readonly voters: string; readonly end: number } | undefined;
+  /** Among many streams, it is kept until a plan changes nothing. */
+  #reading: Reading | undefined;
   #isPlacing = false;
   #isListing = false;
   #isLeader = false;
@@ -117,7 +138,13 @@ export class MetaLeader {
     this.#completeDeletions();
     this.#listObservers(members);
     this.#factors.poll(this.#options.streams.catalogue);
-    if (!this.#isPlacing && meta.log.votersAreCommitted) this.#place(meta, (node) => up.has(node));
+    if (this.#isPlacing || !meta.log.votersAreCommitted) return;
+    this.#isPlacing = true;
+    this.#place(meta, (node) => up.has(node))
+      .catch((error: unknown) => this.#failed("placing streams", error))
+      .finally(() => {
+        this.#isPlacing = false;
+      });
   }
 
   /**
@@ -133,6 +160,7 @@ export class MetaLeader {
   leadersChosen(): void {
     this.#voterCameUpAtMs = Number.NEGATIVE_INFINITY;
     this.#hasMoreLeaders = false;
+    this.#reading = undefined;
   }
 
   /** Starts no further work until the next round. */
@@ -140,6 +168,7 @@ export class MetaLeader {
     this.#isLeader = false;
     this.#hasMoreLeaders = false;
     this.#lastCheck = undefined;
+    this.#reading = undefined;
     this.#placed = undefined;
     this.#change.cluster = "";
     this.#factors.forget();
@@ -160,67 +189,90 @@ export class MetaLeader {
       });
   }
 
-  #place(meta: Group, alive: (node: NodeId) => boolean): void {
+  async #place(meta: Group, alive: (node: NodeId) => boolean): Promise<void> {
     const { streams, clock, membership } = this.#options;
     const { catalogue } = streams;
-    const atMs = clock.monotonicMs();
+    const metaVoters = meta.log.voters.join();
     const voters = [...new Set(meta.log.voters.map(nodeOf))];
     const regions = new Map(membership.members().map(({ id, region }) => [id, region]));
-    const isBalancing = this.#hasMoreLeaders || atMs < this.#voterCameUpAtMs + balanceForMs;
     const described = JSON.stringify([meta.log.voters, voters.map((node) => [regions.get(node), alive(node)])]);
-    if (described !== this.#change.cluster) this.#change = { cluster: described, end: meta.log.end, isSpread: false };
+    if (described !== this.#change.cluster) {
+      this.#change = { cluster: described, end: meta.log.end, isSpread: false };
+      this.#reading = undefined;
+    }
+    this.#reading ??= this.#readingIfDue();
+    const reading = this.#reading;
+    if (reading === undefined) return;
+    if (!reading.isUsed) {
+      await reading.groups.read(clock, catalogue.scan());
+      // A long pass may have outlasted this node's term, or the set of voters.
+      if (reading !== this.#reading || metaVoters !== meta.log.voters.join()) {
+        this.#reading = undefined;
+        return;
+      }
+    }
+    const placements = this.#plan(reading, { voters, regions, alive }, metaVoters);
+    reading.isUsed = true;
+    if (placements.length === 0 || catalogue.size <= fewStreamsMax) this.#reading = undefined;
+    if (placements.length > 0) await streams.meta.append({ kind: "placed", placements });
+  }
+
+  #readingIfDue(): Reading | undefined {
+    const { catalogue } = this.#options.streams;
+    const atMs = this.#options.clock.monotonicMs();
+    const isBalancing = this.#hasMoreLeaders || atMs < this.#voterCameUpAtMs + balanceForMs;
+    const { cluster, end } = this.#change;
     const check = {
       atMs,
       catalogue,
       placementsVersion: catalogue.placement.version,
       factorsVersion: this.#factors.version,
-      cluster: `${described} ${isBalancing}`,
+      cluster: `${cluster} ${isBalancing}`,
     };
-    const { end, isSpread } = this.#change;
     const mayComplete = this.placedEnd === undefined && catalogue.end >= end && !this.#factors.awaitsAnyBelow(end);
-    if (!mayComplete && !isDue(check, this.#lastCheck)) return;
-    const cluster = { voters, regions, alive };
-    const spread = isSpread ? [] : rebalance(this.#groups(end), cluster, placementsMax);
-    this.#change.isSpread = spread.length === 0 && catalogue.end >= end;
-    const moved = spread.length > 0 ? spread : rebalance(this.#groups(), cluster, placementsMax, replicasSlack);
-    if (mayComplete && moved.length === 0) this.#placed = { voters: meta.log.voters.join(), end: catalogue.end };
-    const placements =
-      moved.length === 0 && isBalancing ? evenLeaders(this.#groups(end), cluster, placementsMax) : moved;
-    if (moved.length === 0)
-      this.#hasMoreLeaders = placements.length === placementsMax && catalogue.uses("many_streams");
-    this.#lastCheck = placements.length === 0 ? check : undefined;
-    if (placements.length === 0) return;
-    this.#isPlacing = true;
-    streams.meta
-      .append({ kind: "placed", placements })
-      .catch((error: unknown) => this.#failed("placing streams", error))
-      .finally(() => {
-        this.#isPlacing = false;
-      });
+    if (!mayComplete && !isDue(check, this.#lastCheck)) return undefined;
+    const byVoters = new Map<string, readonly NodeId[]>();
+    const groups = new PlacedGroups((id) => this.#groupOf(id, byVoters), end);
+    return { groups, check, isBalancing, mayComplete, catalogueEnd: catalogue.end, isUsed: false };
   }
 
-  *#groups(belowId = Number.POSITIVE_INFINITY): Iterable<PlacedGroup> {
+  /** Returns the next placements. Only a new reading can show that all are in order. */
+  #plan(reading: Reading, cluster: Candidates, metaVoters: string): readonly PlacedGroup[] {
+    const { check, isBalancing, mayComplete, catalogueEnd, isUsed } = reading;
+    const { end, isSpread } = this.#change;
+    const all = reading.groups.sample(placementsMax);
+    const old = all.filter(({ id }) => id < end);
+    const spread = isSpread ? [] : rebalance(old, cluster, placementsMax);
+    this.#change.isSpread = spread.length === 0 && catalogueEnd >= end;
+    const moved = spread.length > 0 ? spread : rebalance(all, cluster, placementsMax, replicasSlack);
+    if (mayComplete && moved.length === 0 && !isUsed) this.#placed = { voters: metaVoters, end: catalogueEnd };
+    const placements = moved.length === 0 && isBalancing ? evenLeaders(old, cluster, placementsMax) : moved;
+    if (moved.length === 0)
+      this.#hasMoreLeaders = placements.length === placementsMax && check.catalogue.uses("many_streams");
+    this.#lastCheck = placements.length === 0 && !isUsed ? check : undefined;
+    return placements;
+  }
+
+  /** @param byVoters The nodes of the streams that have neither a placement nor an open group, by their first voters. */
+  #groupOf(id: number, byVoters: Map<string, readonly NodeId[]>): PlacedGroup | undefined {
     const { streams, driver } = this.#options;
-    /** The nodes of the streams that have neither a placement nor an open group, by their first voters. */
-    const byVoters = new Map<string, readonly NodeId[]>();
-    for (const stored of streams.catalogue.streams()) {
-      if (stored.id >= belowId) continue;
-      let { nodes } = stored;
-      if (nodes.length === 0) {
-        const key = driver.core.group(stored.id) ? "" : splitCreation(stored.creation).voters;
-        nodes = byVoters.get(key) ?? nodesOf(stored, driver);
-        if (key !== "") byVoters.set(key, nodes);
-      }
-      // The disk of such a stream may be lost. Only a placement lets the status and a recovery see the stream.
-      const isNowhere = nodes.length === 0 && this.#factors.hasFailed(stored.id);
-      const factor = this.#factors.factorOf(stored) ?? (isNowhere ? splitCreation(stored.creation).factor : undefined);
-      // A restored stream names the disks of the old cluster, so only its own node knows where it is. Once its factor is
-      // known, it is placed all the same: that node then moves it to its placement.
-      if (stored.isDeleting || (nodes.length === 0 && factor === undefined)) continue;
-      // Waiting for the factor saves a second placement.
-      const isUnplaced = stored.nodes.length === 0 && factor !== undefined;
-      yield { id: stored.id, factor: factor ?? nodes.length, nodes, isUnplaced };
+    const stored = streams.catalogue.stream(id);
+    if (stored === undefined || stored.isDeleting) return undefined;
+    let { nodes } = stored;
+    if (nodes.length === 0) {
+      const key = driver.core.group(id) ? "" : splitCreation(stored.creation).voters;
+      nodes = byVoters.get(key) ?? nodesOf(stored, driver);
+      if (key !== "") byVoters.set(key, nodes);
     }
+    // The disk of such a stream may be lost. Only a placement lets the status and a recovery see the stream.
+    const isNowhere = nodes.length === 0 && this.#factors.hasFailed(id);
+    const factor = this.#factors.factorOf(stored) ?? (isNowhere ? splitCreation(stored.creation).factor : undefined);
+    // A restored stream names the disks of the old cluster, so only its own node knows where it is. Once its factor is
+    // known, it is placed all the same: that node then moves it to its placement.
+    if (nodes.length === 0 && factor === undefined) return undefined;
+    // Waiting for the factor saves a second placement.
+    const isUnplaced = stored.nodes.length === 0 && factor !== undefined;
+    return { id, factor: factor ?? nodes.length, nodes, isUnplaced };
   }
 
   /**
@@ -266,9 +318,12 @@ export class MetaLeader {
 
 function isDue(check: Check, last: Check | undefined): boolean {
   if (last === undefined || check.catalogue !== last.catalogue || check.cluster !== last.cluster) return true;
-  if (check.factorsVersion !== last.factorsVersion) return true;
-  const hasChanged = check.placementsVersion !== last.placementsVersion;
+  const { size } = check.catalogue;
   const pausedMs = check.atMs - last.atMs;
+  const hasNewFactor = check.factorsVersion !== last.factorsVersion;
+  if (hasNewFactor && pausedMs >= factorPausePerStreamMs * (size - fewStreamsMax)) return true;
+  const hasChanged = check.placementsVersion !== last.placementsVersion;
+  const isOld = pausedMs >= Math.max(checkEveryMs, checkEveryMsPerStream * size);
   // rule pause-between-checks: otherwise each new or deleted stream would cost a visit to all others
-  return pausedMs >= checkEveryMs || (hasChanged && pausedMs >= pausePerStreamMs * check.catalogue.size);
+  return isOld || (hasChanged && pausedMs >= pausePerStreamMs * size);
 }

@@ -33,6 +33,8 @@ export interface PlacedGroup {
   readonly nodes: readonly NodeId[];
   /** The catalogue doesn't name these nodes yet, because a standalone node has created the group. */
   readonly isUnplaced?: boolean;
+  /** The number of groups like this one that the input leaves out. They count as load, and don't change. */
+  readonly omitted?: number;
 }
 
 /**
@@ -108,18 +110,10 @@ class Plan {
     this.#replicas = new Map(cluster.voters.map((node) => [node, 0]));
     this.#leaders = new Map(cluster.voters.map((node) => [node, 0]));
     this.#changesLeft = changesMax;
-    // Every search takes the first group that fits, so only the first `changesMax` of those that are alike can change.
-    // The catalogue's entries share their placements, which leaves few kinds among 100,000 groups.
-    const kinds = new Map<readonly NodeId[], Map<number, number>>();
     for (const group of groups) {
-      const { nodes, factor } = group;
-      const counts = kinds.get(nodes) ?? new Map<number, number>();
-      if (counts.size === 0) kinds.set(nodes, counts);
-      const count = (counts.get(factor) ?? 0) + 1;
-      counts.set(factor, count);
-      if (count <= changesMax) this.#groups.push({ group, nodes, isChanged: false });
+      this.#groups.push({ group, nodes: group.nodes, isChanged: false });
+      this.#count(group.nodes, 1 + (group.omitted ?? 0));
     }
-    for (const [nodes, counts] of kinds) for (const count of counts.values()) this.#count(nodes, count);
     // rule move-to-neighbours: otherwise each change of the voters would give the nodes more peers
     this.#distance = Math.max(...this.#replicas.values()) < ringMinReplicas ? () => 0 : ringOf(cluster);
   }

@@ -152,7 +152,9 @@ describe("a replica of a stream that was moved away", () => {
 
   test("stays, and may become a voter again, if the stream is moved back before that", async () => {
     const { node, answer, clock, left, catalogue, end } = await asked();
-    Object.assign(catalogue.stream(group) ?? {}, { nodes: ["2", "3", "1"] });
+    const placements = [{ id: group, nodes: ["2", "3", "1"] }];
+    catalogue.add({ index: catalogue.end, micros: 0, change: { kind: "placed", placements } });
+    catalogue.commit(catalogue.end + 1);
     answer();
     await clock.pass(600);
     const { leaving } = await node.fetch();
@@ -391,6 +393,7 @@ test("a restored stream is placed by a leader of the catalogue that doesn't have
       options: { node: "b", settings: lanSettings },
       core: coreOf(new Map([[0, meta]])),
       group: () => undefined,
+      peek: () => undefined,
     } as never,
     clock,
     logger: pino({ enabled: false }),
@@ -564,6 +567,7 @@ test("a stream of a former standalone node gets its other replicas, though anoth
     // The stream's log is on node a only.
     core: coreOf(new Map([[0, meta]])),
     group: () => undefined,
+    peek: () => undefined,
   };
   const settings = { version: 1, ...builtInSettings };
   // The replica of a standalone node has no node id.
@@ -668,6 +672,7 @@ test("a node without seeds logs the addresses of its peers once, as soon as its 
     options: { node: "a", settings: lanSettings },
     core: coreOf(new Map([[0, meta]])),
     group: () => undefined,
+    peek: () => undefined,
   };
   const members = ["a", "b", "c"].map((id) => {
     return { id, role: "voter", region: "", state: "alive", isSelf: id === "a", peerAddress: `${id}:8401` };

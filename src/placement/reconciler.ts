@@ -13,6 +13,7 @@
 import type { Logger } from "pino";
 import { isBug } from "../base/assert.ts";
 import { every } from "../base/every.ts";
+import { SummarizedLog } from "../base/summarized-log.ts";
 import type { CatalogueView } from "../catalogue/catalogue.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 import { DiskError } from "../model/disk-errors.ts";
@@ -73,6 +74,7 @@ const diverged: RaftEvent = "stopped: asked to truncate committed batches";
 
 export class Reconciler {
   readonly #options: ReconcilerOptions;
+  readonly #streamLog: SummarizedLog;
   readonly #views: GroupViews;
   readonly #evenVoters: EvenVotersWarning;
   readonly #metaLeader: MetaLeader;
@@ -99,6 +101,7 @@ export class Reconciler {
 
   constructor(options: ReconcilerOptions) {
     this.#options = options;
+    this.#streamLog = new SummarizedLog(options.logger, options.clock);
     this.#hints = new LeaderHints(options.driver.options.node);
     this.#views = new GroupViews(options.driver.options.settings.catchUpMaxBatches);
     this.#evenVoters = new EvenVotersWarning(options.logger);
@@ -371,7 +374,9 @@ export class Reconciler {
         await found.transfer(step.to);
         break;
     }
-    logger.info(what, stepMessage(found.group, step, isReplacement));
+    const message = stepMessage(found.group, step, isReplacement);
+    if (found.group === metaGroup) logger.info(what, message);
+    else this.#streamLog.log(`${step.kind} ${isReplacement}`, "info", what, message);
   }
 
   #metaView(meta: Group, members: readonly Member[]): MetaView {

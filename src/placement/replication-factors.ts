@@ -28,6 +28,8 @@ const asksMax = 32;
 const pollIntervalMs = 5_000;
 const backOffFactor = 4;
 const pauseMaxMs = 600_000;
+/** A poll loads its stream. So among very many marked streams, the longest pause is this long for each. */
+const pauseMaxMsPerStream = 60;
 /** The longest pause after a poll that failed. */
 const retryMaxMs = 60_000;
 /** A stream whose polls fail for this long has probably lost its majority, and new voters don't wait for it. */
@@ -141,9 +143,10 @@ export class ReplicationFactors {
       if (!isExpected) this.version += 1;
       polled.settings = settings;
     }
-    this.#due.set(stream.id, clock.monotonicMs() + Math.min(polled.pauseMs, settings ? pauseMaxMs : retryMaxMs));
+    const longestMs = Math.max(pauseMaxMs, pauseMaxMsPerStream * this.#polled.size);
+    this.#due.set(stream.id, clock.monotonicMs() + Math.min(polled.pauseMs, settings ? longestMs : retryMaxMs));
     const backsOff = this.#catalogue?.uses("many_streams") === true;
-    if (backsOff) polled.pauseMs = Math.min(polled.pauseMs * backOffFactor, pauseMaxMs);
+    if (backsOff) polled.pauseMs = Math.min(polled.pauseMs * backOffFactor, longestMs);
     if (settings !== undefined) this.#askNext(backsOff);
   }
 }

@@ -92,9 +92,9 @@ export function clusterAt(peers: Peers, node: string, callOptions: PeerCallOptio
       const plan = typeof accepted === "object" ? planMessage(accepted) : undefined;
       const request = { lostNodeIds: [...lostNodes], acceptLoss: accepted === "any", plan };
       const response = await call(recoverStreams, request);
-      const { clusterId, streams, downNodeIds: down } = response;
+      const { clusterId, streams, downNodeIds: down, unlisted } = response;
       const dataFolders = Object.fromEntries(response.dataFolders.map(({ nodeId, path }) => [nodeId, path]));
-      return { clusterId, streams: streams.map(recoveredIn), down, dataFolders, ...epochIn(response) };
+      return { clusterId, streams: streams.map(recoveredIn), down, unlisted, dataFolders, ...epochIn(response) };
     },
   };
 }

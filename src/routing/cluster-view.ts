@@ -169,6 +169,8 @@ export interface RecoveryReport {
   readonly streams: readonly RecoveredStream[];
   /** The nodes that may have copies, and don't answer. */
   readonly down: readonly string[];
+  /** The number of further lost streams, which need another plan. */
+  readonly unlisted?: number;
   /** See `LossPlan`. */
   readonly epoch?: number | undefined;
   /** The paths of the folders with corrupt copies, by node. */

@@ -69,7 +69,7 @@ class Leader {
     this.#start = () => {
       const warn = (text: string) => this.warnings.push(text);
       const outages = new Outages({ ...shared, cluster, warn, lastActiveMicros: 0, isServing: () => this.leads });
-      const remove = () => append({ kind: "deleted", id });
+      const remove = (id: number) => append({ kind: "deleted", id });
       this.outages = outages;
       this.#expiry = new Expiry({ ...shared, renewals, outages, leaderChecks, remove });
     };
@@ -402,4 +402,47 @@ test("the log names a long outage once, and the status for as long as it has las
   );
   await leader.clock.pass(2_000);
   assert.deepEqual([leader.warnings.length, leader.outages.notices()], [1, []]);
+});
+
+/** A leader that has just started, with further streams that have this lifetime. */
+function leaderOfMany(count: number, settings: Partial<StreamSettings>, renewedMicros = startMicros): Leader {
+  const leader = new Leader();
+  const lifetime = lifetimeOf({ ...builtInSettings, ...settings }, renewedMicros) ?? assert.fail("it expires");
+  const { catalogue } = leader;
+  for (let at = 0; at < count; at++) {
+    const creation = { name: `s${at}`, startOffset: 0, checkpoint: new Uint8Array(0) };
+    catalogue.add({ index: catalogue.end, micros: 0, change: { kind: "created", creation, nodes: [], lifetime } });
+    catalogue.commit(catalogue.end + 1);
+  }
+  leader.restartAfter(0);
+  return leader;
+}
+
+test("of many streams that fall due together, a limited number is under way, and all expire in the end", async () => {
+  const leader = leaderOfMany(12_500, { expiresAt: startMicros + 1 });
+  const sizes: number[] = [];
+  let release = () => {};
+  const stalled = new Promise<void>((resolve) => {
+    release = resolve;
+  });
+  leader.before = (change) => {
+    if (change.kind === "expired") sizes.push(change.streams.length);
+    return stalled;
+  };
+  await leader.clock.pass(2_000);
+  assert.deepEqual(sizes, Array(5).fill(2_000));
+  release();
+  await leader.clock.pass(2_000);
+  assert.equal(leader.catalogue.size, 1);
+});
+
+test("renewals of many streams are recorded in parts, also when the clocks were ahead", async () => {
+  const leader = leaderOfMany(4_500, { idleTtlS: 100 }, startMicros + dayMicros);
+  const sizes = { reset: [] as number[], renewed: [] as number[] };
+  leader.before = (change) => {
+    if (change.kind === "renewed") sizes[change.nowMicros === 0 ? "reset" : "renewed"].push(change.ids.length);
+  };
+  await leader.clock.pass(1_000);
+  assert.deepEqual(sizes.reset, [2_000, 2_000, 500]);
+  assert.deepEqual([Math.max(...sizes.renewed), sizes.renewed.reduce((a, b) => a + b)], [2_000, 4_500]);
 });

@@ -1,5 +1,5 @@
 /**
- * Deletes the streams whose lifetime is over. Every node tracks the deadlines, and the leader of the catalogue acts on
+ * Deletes the streams whose lifetime is over. The leader of the catalogue tracks the deadlines, and acts on
  * them in two steps. It first records the expiry, which has no effect if a renewal was committed in between. From then on
  * clients don't find the stream, and it is deleted like any other.
  * See also: the deadlines (`model/lifetime.ts`), renewals (`renewals.ts`), outages (`outages.ts`), the time
@@ -8,8 +8,11 @@
  */
 
 import { clockToleranceMicros } from "../base/clock-tolerance.ts";
-import { Deadlines } from "../base/deadlines.ts";
 import { every } from "../base/every.ts";
+import { firstOf } from "../base/id-classes.ts";
+import { IdRows } from "../base/id-rows.ts";
+import { PackedDeadlines } from "../base/packed-deadlines.ts";
+import { inSlices } from "../base/slices.ts";
 import type { CatalogueEvent } from "../catalogue/catalogue.ts";
 import type { ExpiredStream } from "../catalogue/change-kinds.ts";
 import type { Clock, Timer } from "../host/clock.ts";
@@ -19,7 +22,7 @@ import type { AgreedClock, AgreedTime } from "./agreed-clock.ts";
 import type { LeaderChecks } from "./leader-checks.ts";
 import type { MetaLog } from "./meta-log.ts";
 import type { Outages } from "./outages.ts";
-import type { StreamRenewals } from "./renewals.ts";
+import { changeStreamsMax, type StreamRenewals } from "./renewals.ts";
 
 export interface ExpiryOptions {
   readonly meta: Pick<MetaLog, "catalogue" | "append" | "replica">;
@@ -47,6 +50,10 @@ const retryMicros = 500_000;
 /** How soon a stream that has found no leader is asked again. */
 const unavailableRetryMicros = 5e6;
 const deletionsMax = 64;
+/** While this many streams wait for a leader, for their expiry's commit or for their deletion, no others are checked. */
+const underWayMax = 10_000;
+/** A start reads this many entries. A node reads the others when it begins to lead. */
+const startEntriesMax = 10_000;
 /** The deadline of a stream whose expiry is recorded. It is due even if the time is unknown. */
 const atOnce = 0;
 /** The deadline of a stream whose last renewal has no time. */
@@ -57,15 +64,21 @@ export class Expiry {
   count = 0;
   readonly #options: ExpiryOptions;
   /** By stream id, in microseconds. */
-  readonly #deadlines = new Deadlines();
+  readonly #deadlines = new PackedDeadlines();
   /** Expired streams that wait because `deletionsMax` deletions are running, oldest first. */
   readonly #queued = new Set<number>();
   /** Streams that are being asked for a leader, and those that have had one since the last check. */
   readonly #confirming = new Set<number>();
   readonly #confirmed = new Set<number>();
   /** Idle streams that have found no leader. Their lifetime starts again when they find one. */
-  readonly #unavailable = new Set<number>();
+  readonly #unavailable = new IdRows();
   #running = 0;
+  /** The number of streams whose expiry is being committed. */
+  #recording = 0;
+  /** Whether `#deadlines` may lack streams. */
+  #isPartial: boolean;
+  /** Counts the passes over the catalogue. Only the latest one continues. */
+  #passes = 0;
   #checkedAtMs = Number.NEGATIVE_INFINITY;
   /** The time of the last election or stall. Undefined if this node doesn't lead. */
   #resumedAtMs: number | undefined;
@@ -76,7 +89,10 @@ export class Expiry {
 
   constructor(options: ExpiryOptions) {
     this.#options = options;
-    for (const stream of options.meta.catalogue.streams()) this.#track(stream);
+    const { catalogue } = options.meta;
+    this.#isPartial = catalogue.size > startEntriesMax;
+    for (const entry of firstOf(catalogue.scan(), startEntriesMax)) this.#track(entry);
+    this.#schedule();
   }
 
   stop(): void {
@@ -94,7 +110,7 @@ export class Expiry {
     }
   }
 
-  #track({ id, lifetime, isDeleting, isRetentionPaused }: StoredStream): void {
+  #track({ id, lifetime, isDeleting, isRetentionPaused }: Omit<StoredStream, "creation">): void {
     if (lifetime === undefined) return;
     if (lifetime.idleTtlS > 0) this.#options.outages.need();
     if (lifetime.renewedMicros > 0) this.#unavailable.delete(id);
@@ -105,12 +121,16 @@ export class Expiry {
     this.#schedule();
   }
 
+  get #mayHaveWork(): boolean {
+    return this.#isPartial || !this.#deadlines.isEmpty;
+  }
+
   #schedule(): void {
-    if (this.#timer !== undefined || this.#isStopped || this.#deadlines.size === 0) return;
+    if (this.#timer !== undefined || this.#isStopped || !this.#mayHaveWork) return;
     this.#timer = every(this.#options.clock, checkEveryMs, () => {
       this.#check();
       this.#confirmed.clear();
-      if (this.#deadlines.size > 0) return;
+      if (this.#mayHaveWork) return;
       this.#timer?.cancel();
       this.#timer = undefined;
     });
@@ -134,8 +154,8 @@ export class Expiry {
     if (now !== undefined) this.#resetFutureRenewals(now);
     const nowMicros = now?.earliestMicros ?? atOnce;
     const expired: ExpiredStream[] = [];
-    for (let id = this.#deadlines.takeDue(nowMicros); id !== undefined; id = this.#deadlines.takeDue(nowMicros)) {
-      const { lifetime, nodes = [], isRetentionPaused } = meta.catalogue.stream(id) ?? {};
+    for (const id of this.#takeDue(nowMicros)) {
+      const { lifetime, nodes = [], isRetentionPaused } = meta.catalogue.peek(id) ?? {};
       if (lifetime === undefined) continue;
       if (lifetime.hasExpired) {
         this.#queued.add(id);
@@ -146,10 +166,22 @@ export class Expiry {
       const waitMicros =
         end === "fixed" ? 0 : this.#waitMicros({ id, nodes, lifetime }, nowMicros, nowMs - this.#resumedAtMs);
       if (waitMicros === 0 && this.#mayExpire(id, end)) expired.push({ id, renewedMicros: lifetime.renewedMicros });
-      this.#deadlines.set(id, nowMicros + (waitMicros || retryMicros));
+      // A stream that waits for a leader is checked as soon as it has one. Until then, it is checked less often among many.
+      const pauseMicros = this.#confirming.has(id) ? Math.max(retryMicros, this.#confirming.size * 1000) : retryMicros;
+      this.#deadlines.set(id, nowMicros + (waitMicros || pauseMicros));
     }
-    if (expired.length > 0) void this.#record(expired);
+    for (let at = 0; at < expired.length; at += changeStreamsMax)
+      void this.#record(expired.slice(at, at + changeStreamsMax));
     this.#removeQueued();
+  }
+
+  #takeDue(nowMicros: number): number[] {
+    // A confirmation counts only in this check.
+    const confirmed = [...this.#confirmed].filter((id) => this.#deadlines.get(id) <= nowMicros);
+    for (const id of confirmed) this.#deadlines.set(id, Number.POSITIVE_INFINITY);
+    // rule expiry-bounds-its-work: after an outage, a million streams may be due at once
+    const room = underWayMax - this.#confirming.size - this.#recording - this.#queued.size;
+    return [...confirmed, ...this.#deadlines.takeDue(nowMicros, Math.min(room, changeStreamsMax))];
   }
 
   /**
@@ -191,7 +223,7 @@ export class Expiry {
     if (leaderChecks === undefined || this.#confirming.has(id)) return;
     this.#confirming.add(id);
     const found = (voters: readonly string[]) => {
-      const stream = meta.catalogue.stream(id);
+      const stream = meta.catalogue.peek(id);
       if (stream === undefined || stream.isDeleting) return;
       this.#unavailable.delete(id);
       // rule expiry-awaits-late-outage: the leader of a moving stream has yet to report the outage of its voters
@@ -204,7 +236,7 @@ export class Expiry {
       if (end === "fixed" || this.#unavailable.has(id)) return;
       // Nobody knows since when the stream is unusable. A later leader must not trust its last renewal either.
       await meta.append({ kind: "renewed", ids: [id], nowMicros: 0 });
-      if (meta.catalogue.stream(id)?.lifetime?.renewedMicros === 0) this.#unavailable.add(id);
+      if (meta.catalogue.peek(id)?.lifetime?.renewedMicros === 0) this.#unavailable.add(id);
     };
     void leaderChecks
       .confirmQueued(id, end)
@@ -213,26 +245,42 @@ export class Expiry {
       .finally(() => this.#confirming.delete(id));
   }
 
-  /** A renewal or a deadline from a time when most clocks were ahead would keep its stream until that time comes. */
+  /**
+   * A renewal or a deadline from a time when most clocks were ahead would keep its stream until that time comes. Each term
+   * begins with this pass.
+   */
   #resetFutureRenewals({ latestMicros }: AgreedTime): void {
-    const { meta, failed } = this.#options;
     const mayBeEarlier = latestMicros < this.#lastMicros - clockToleranceMicros;
     this.#lastMicros = latestMicros;
-    if (!mayBeEarlier) return;
-    const isAhead = ({ lifetime }: StoredStream) =>
-      (lifetime?.renewedMicros ?? 0) > latestMicros + clockToleranceMicros;
-    const streams = [...meta.catalogue.streams()];
-    for (const stream of streams) if (!stream.isDeleting) this.#track(stream);
-    const ids = streams.filter(isAhead).map(({ id }) => id);
-    if (ids.length > 0) meta.append({ kind: "renewed", ids, nowMicros: 0 }).catch(failed);
+    if (mayBeEarlier) this.#trackAll().catch(this.#options.failed);
+  }
+
+  async #trackAll(): Promise<void> {
+    const { meta, clock } = this.#options;
+    const pass = ++this.#passes;
+    const isCurrent = () => pass === this.#passes && !this.#isStopped;
+    const ahead = new IdRows();
+    await inSlices(clock, meta.catalogue.scan(), (entry) => {
+      if (!entry.isDeleting || this.#isPartial) this.#track(entry);
+      if ((entry.lifetime?.renewedMicros ?? 0) > this.#lastMicros + clockToleranceMicros) ahead.add(entry.id);
+      return isCurrent();
+    });
+    if (isCurrent()) this.#isPartial = false;
+    while (ahead.size > 0 && isCurrent()) {
+      const ids = firstOf(ahead, changeStreamsMax);
+      for (const id of ids) ahead.delete(id);
+      await meta.append({ kind: "renewed", ids, nowMicros: 0 });
+    }
   }
 
   async #record(streams: readonly ExpiredStream[]): Promise<void> {
     const { meta, failed } = this.#options;
+    this.#recording += streams.length;
     await meta.append({ kind: "expired", streams }).catch(failed);
+    this.#recording -= streams.length;
     // Don't wait for the next check.
     for (const { id } of streams) {
-      if (meta.catalogue.stream(id)?.lifetime?.hasExpired !== true) continue;
+      if (meta.catalogue.peek(id)?.lifetime?.hasExpired !== true) continue;
       this.#deadlines.set(id, Number.POSITIVE_INFINITY);
       this.#queued.add(id);
     }
@@ -255,7 +303,7 @@ export class Expiry {
       this.count += 1;
     } catch (error) {
       failed(error);
-      const stream = meta.catalogue.stream(id);
+      const stream = meta.catalogue.peek(id);
       if (stream !== undefined) this.#track(stream);
     }
     this.#running -= 1;

@@ -30,7 +30,7 @@ export class LeaderChecks {
   /** Whether the stream's expiry must wait for `confirm`. A stream without a placement is from a standalone node. */
   isNeeded(id: number, end: "idle" | "fixed"): boolean {
     const { meta, isClosedHere } = this.#options;
-    const stream = meta.catalogue.stream(id);
+    const stream = meta.catalogue.peek(id);
     if (stream === undefined || stream.isDeleting || stream.fork?.isDraft) return false;
     // rule idle-expiry-needs-leader: the stream may be waiting for a recovery
     if (stream.nodes.length > 1) return end === "idle" && !isClosedHere(id);

@@ -9,6 +9,8 @@
  */
 
 import { Deadlines } from "../base/deadlines.ts";
+import { firstOf } from "../base/id-classes.ts";
+import { IdRows } from "../base/id-rows.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
 import { TailraceError } from "../model/errors.ts";
@@ -39,13 +41,16 @@ export interface WaitingAppend {
 
 /** Interval at which uses are reported, and a failed report is repeated. */
 const reportEveryMs = 100;
+/** Maximum number of streams in one renewal or expiry in the catalogue. */
+export const changeStreamsMax = 2_000;
 
 export class StreamRenewals {
   /** Renewals that this node has committed as the leader. */
   count = 0;
   readonly #options: RenewalsOptions;
-  /** Streams for the next report. */
-  #due = new Set<number>();
+  /** Streams for the next reports, which take them in rotation. */
+  readonly #due = new IdRows();
+  #nextId = 0;
   /** Streams of the report that is on its way. */
   #sending: ReadonlySet<number> | undefined;
   /** The number of calls that wait for each stream. */
@@ -73,7 +78,7 @@ export class StreamRenewals {
 
   /** Notes that a client has read the stream. @param forMs How long the use lasts. */
   use(id: number, forMs?: number): void {
-    if (forMs !== undefined && this.#options.meta.catalogue.stream(id)?.lifetime?.idleTtlS) {
+    if (forMs !== undefined && this.#options.meta.catalogue.peek(id)?.lifetime?.idleTtlS) {
       const release = this.#lasting.get(id)?.release ?? this.hold(id);
       this.#lasting.set(id, { release, endMs: this.#options.clock.monotonicMs() + forMs });
     }
@@ -84,7 +89,7 @@ export class StreamRenewals {
 
   /** Counts the stream as used at each report, until the returned function is called. */
   hold(id: number): () => void {
-    if (!this.#options.meta.catalogue.stream(id)?.lifetime?.idleTtlS) return () => {};
+    if (!this.#options.meta.catalogue.peek(id)?.lifetime?.idleTtlS) return () => {};
     this.#held.set(id, (this.#held.get(id) ?? 0) + 1);
     this.#heldUntil.set(id, 0);
     this.#schedule();
@@ -122,7 +127,9 @@ export class StreamRenewals {
     try {
       // rule renewal-has-agreed-time: this node's own clock may be wrong, and so may the append times of `_meta`
       const nowMicros = time.now()?.latestMicros ?? 0;
-      await meta.append({ kind: "renewed", ids, nowMicros });
+      // An older node may report any number.
+      for (let at = 0; at === 0 || at < ids.length; at += changeStreamsMax)
+        await meta.append({ kind: "renewed", ids: ids.slice(at, at + changeStreamsMax), nowMicros });
       this.count += ids.length;
     } catch (error) {
       // The node that has reported these streams may be gone before the disk has space again.
@@ -131,7 +138,7 @@ export class StreamRenewals {
     } finally {
       this.#committing.delete(report);
     }
-    return ids.filter((id) => meta.catalogue.stream(id)?.isDeleting !== false);
+    return ids.filter((id) => meta.catalogue.peek(id)?.isDeleting !== false);
   };
 
   /** Whether this node knows of a use of the stream that is not recorded yet. */
@@ -143,7 +150,7 @@ export class StreamRenewals {
 
   #needOf(id: number): ReturnType<typeof renewalNeed> {
     const { meta, time } = this.#options;
-    const { lifetime, isDeleting } = meta.catalogue.stream(id) ?? {};
+    const { lifetime, isDeleting } = meta.catalogue.peek(id) ?? {};
     return lifetime === undefined || isDeleting ? "none" : renewalNeed(lifetime, time.now()?.latestMicros);
   }
 
@@ -173,7 +180,7 @@ export class StreamRenewals {
       due.push(id);
     for (const id of due) {
       this.use(id);
-      const lifetime = meta.catalogue.stream(id)?.lifetime;
+      const lifetime = meta.catalogue.peek(id)?.lifetime;
       if (lifetime) this.#heldUntil.set(id, lifetime.renewedMicros > nowMicros ? 0 : renewalDueMicros(lifetime));
     }
   }
@@ -181,13 +188,14 @@ export class StreamRenewals {
   /** Sends one report at a time. Never rejects. */
   async #report(): Promise<void> {
     if (this.#sending !== undefined || this.#due.size + this.#appends.size === 0) return;
-    const used = this.#due;
     // Only the appends that wait now are covered by this report.
-    const covered = new Map([...this.#appends].map(([id, waiting]) => [id, waiting.length]));
-    this.#due = new Set();
+    const covered = new Map(firstOf(this.#appends, changeStreamsMax).map(([id, waiting]) => [id, waiting.length]));
+    const used = this.#takeDue(changeStreamsMax - covered.size);
     this.#sending = new Set([...used, ...covered.keys()]);
+    let isRecorded = false;
     try {
       const gone = new Set(await (this.#options.renewAtLeader ?? this.renewHere)([...this.#sending]));
+      isRecorded = true;
       for (const [id, count] of covered) {
         if (gone.has(id)) this.#fail(id, streamExpired);
         else this.#proceed(id, count);
@@ -198,8 +206,19 @@ export class StreamRenewals {
       for (const id of used) this.use(id);
     }
     this.#sending = undefined;
-    if (this.#appends.size > 0) void this.#report();
+    if (this.#appends.size > 0 || (isRecorded && this.#due.size >= changeStreamsMax)) void this.#report();
     else if (this.#due.size > 0) this.#schedule();
+  }
+
+  #takeDue(count: number): number[] {
+    const ids: number[] = [];
+    while (ids.length < count && this.#due.size > 0) {
+      const id = this.#due.next(this.#nextId) ?? this.#due.next(0) ?? 0;
+      this.#due.delete(id);
+      this.#nextId = id + 1;
+      ids.push(id);
+    }
+    return ids;
   }
 
   #proceed(id: number, count: number): void {

@@ -27,6 +27,9 @@ interface RecoverOptions extends ClientOptions, PlanOptions {
   readonly acceptLoss?: boolean;
 }
 
+type Recovering = Pick<NodeClient["cluster"], "recoverStreams">;
+
+const progressEveryMs = 15_000;
 const olderNode = "a node runs an older version, which has no plans. Upgrade all running nodes first.";
 
 /** Resolves with the exit code, which is `failed` if no plan could be saved, or a stream is not recovered. */
@@ -34,7 +37,8 @@ export function recoverStreams(lostNodeIds: string[], options: RecoverOptions): 
   if (options.plan !== undefined && lostNodeIds.length > 0)
     throw new CommandError("With --plan, name no nodes: the plan has their names.", exitCodes.usage);
   const plan = options.plan === undefined ? undefined : readPlan(options.plan, "cluster recover");
-  return withCluster(options.server, async ({ cluster }) => {
+  return withCluster(options.server, async (client) => {
+    const cluster: Recovering = { recoverStreams: (request) => withProgress(client.cluster.recoverStreams(request)) };
     if (plan === undefined) return await (options.acceptLoss ? acceptLoss : preview)(cluster, lostNodeIds, options);
     const outcome = await cluster.recoverStreams(requestFor(plan));
     if (outcome.clusterId === "") throw new CommandError(`Cannot carry out the plan: ${olderNode}`);
@@ -42,11 +46,17 @@ export function recoverStreams(lostNodeIds: string[], options: RecoverOptions): 
   });
 }
 
-async function preview(
-  cluster: NodeClient["cluster"],
-  lostNodeIds: string[],
-  options: RecoverOptions,
-): Promise<number> {
+/** Among a million streams, a call takes minutes. */
+async function withProgress<T>(call: Promise<T>): Promise<T> {
+  let waitedS = 0;
+  const timer = setInterval(() => {
+    waitedS += progressEveryMs / 1000;
+    notice(`the cluster is still checking the copies of its streams, after ${waitedS} s`);
+  }, progressEveryMs);
+  return await call.finally(() => clearInterval(timer));
+}
+
+async function preview(cluster: Recovering, lostNodeIds: string[], options: RecoverOptions): Promise<number> {
   const found = await cluster.recoverStreams({ lostNodeIds });
   const plan = planOf(found, lostNodeIds);
   const file = plan && options.savePlan !== undefined ? await savePlan(options.savePlan, plan) : undefined;
@@ -57,11 +67,7 @@ async function preview(
 }
 
 /** Prints the plan first, because the answer to the recovery may be lost. */
-async function acceptLoss(
-  cluster: NodeClient["cluster"],
-  lostNodeIds: string[],
-  options: RecoverOptions,
-): Promise<number> {
+async function acceptLoss(cluster: Recovering, lostNodeIds: string[], options: RecoverOptions): Promise<number> {
   const found = await cluster.recoverStreams({ lostNodeIds });
   const plan = planOf(found, lostNodeIds);
   if (plan === undefined && found.clusterId !== "") {

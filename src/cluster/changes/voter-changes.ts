@@ -3,6 +3,7 @@
  * reconciler (`placement/reconciler.ts`) carries it out.
  * @module
  */
+import { inSlices } from "../../base/slices.ts";
 import type { Group } from "../../raft/group.ts";
 import { type NodeId, nodeOf, type ReplicaId } from "../../raft/types.ts";
 import { RejectedError } from "../../replica/replica-errors.ts";
@@ -88,21 +89,29 @@ function cannotRemove(node: NodeId): string {
  * other nodes that have nothing to copy from, and the catalogue would no longer say where its records are.
  */
 async function checkCopies(context: AdminContext, node: NodeId): Promise<void> {
-  const placed = [...context.streams.catalogue.streams()].filter(
-    ({ nodes, isDeleting }) => nodes.includes(node) && !isDeleting,
+  const { catalogue } = context.streams;
+  const placements = [...catalogue.placement.sets.values()].flatMap(({ nodes }) =>
+    nodes.includes(node) ? [nodes] : [],
   );
-  const holders = [...new Set(placed.flatMap(({ nodes }) => nodes))];
+  const holders = [...new Set(placements.flat())];
   // Ask each node directly, because gossip needs a few seconds to notice that a node is down.
   const healths = await Promise.all(holders.map((holder) => context.healthOf(holder)));
   const down = new Set(holders.filter((_, at) => healths[at] === undefined));
-  const stranded = placed.filter(({ nodes }) => nodes.every((holder) => down.has(holder)));
-  if (stranded.length === 0) return;
-  const names = stranded.map(({ creation }) => creation.name);
-  const needed = [...new Set(stranded.flatMap(({ nodes }) => nodes))].sort();
+  const isStranded = (nodes: readonly NodeId[]) => nodes.includes(node) && nodes.every((holder) => down.has(holder));
+  if (!placements.some(isStranded)) return;
+  const [names, strandedOn] = [[] as string[], new Set<NodeId>()];
+  let count = 0;
+  await inSlices(context.dependencies.clock, catalogue.scan(), (entry) => {
+    if (entry.isDeleting || !isStranded(entry.nodes)) return;
+    if (++count <= namesMax) names.push(entry.name);
+    for (const holder of entry.nodes) strandedOn.add(holder);
+  });
+  if (count === 0) return;
+  const needed = [...strandedOn].sort();
   const has = needed.length === 1 ? "it has the only copy" : "no node that is up has a copy";
   throw rejected(
     cannotRemove(node),
-    `it does not answer, and ${has} of ${listed(names, namesMax)}`,
+    `it does not answer, and ${has} of ${listed(names, namesMax, count)}`,
     `Start the node with its data, then run this command again. Keep the node running until tailrace cluster status shows that it holds no stream. If the data is ` +
       `permanently lost, run "tailrace cluster recover ${needed.join(" ")}"`,
   );

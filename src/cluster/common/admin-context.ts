@@ -8,7 +8,7 @@ import { sleep } from "../../base/sleep.ts";
 import type { Clock } from "../../host/clock.ts";
 import { invalidField, TailraceError } from "../../model/errors.ts";
 import { type Member, type MemberList, mayBeUp } from "../../model/member.ts";
-import type { NodeCopies } from "../../peer/copies.ts";
+import type { GroupRange, NodeCopies } from "../../peer/copies.ts";
 import type { EpochsChange } from "../../peer/epochs.ts";
 import type { Group } from "../../raft/group.ts";
 import type { NodeId, ReplicaId } from "../../raft/types.ts";
@@ -38,8 +38,8 @@ export interface AdminDependencies {
   readonly clock: Clock;
   /** Called when an operator transfers leadership, so that automatic balancing doesn't undo the transfer. */
   readonly leadersChosen: () => void;
-  /** Asks a node for all its copies. An older version lists those with a voter on `nodes`. Undefined if it doesn't answer. */
-  readonly copiesOf: (node: NodeId, nodes: readonly NodeId[]) => Promise<NodeCopies | undefined>;
+  /** Asks a node for its copies of some groups. An older version lists those with a voter on `nodes`. Undefined if it doesn't answer. */
+  readonly copiesOf: (node: NodeId, nodes: readonly NodeId[], groups: GroupRange) => Promise<NodeCopies | undefined>;
   /** Resolves when the change is durable on a node, and in force. */
   readonly raiseEpochs: (node: NodeId, change: EpochsChange) => Promise<void>;
   /** Asks another node whether its version supports a feature. Undefined if it doesn't answer. Never rejects. */

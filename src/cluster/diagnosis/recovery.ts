@@ -2,8 +2,10 @@
  * Derives the plan and the operator's next step from the response of `RecoverStreams`.
  * @module
  */
+
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { shellWord } from "../../base/shell-word.ts";
+import { counted } from "../../base/units.ts";
 import { resumeHint } from "../../model/branch.ts";
 import { earlierRepairHint, type LossPlan } from "../../model/loss-plan.ts";
 import { repairStep } from "../../model/repair-advice.ts";
@@ -54,6 +56,8 @@ export function previewAdvice(preview: RecoverStreamsResponse, named: readonly s
   const corrupt = corruptIn(streams);
   const lines = [
     streams.length === 0 && "No stream has lost a majority of its copies.",
+    preview.unlisted > 0 &&
+      `Not listed: ${counted(preview.unlisted, "more stream")} with a lost majority. This plan gives up their lost disks too, and later plans recover them.`,
     down.length > 0 &&
       `Down: ${down.join(", ")}. If a node's disk still exists, start the node with it instead. A recovery excludes their disks for good.`,
     replaced.length > 0 &&

@@ -3,7 +3,7 @@
  * groups, so only the metrics count them.
  * @module
  */
-import type { Logger } from "pino";
+import type { SummarizedLog } from "../../base/summarized-log.ts";
 import { repairStep } from "../../model/repair-advice.ts";
 import type { Effect, RaftEvent } from "../../raft/effects.ts";
 
@@ -56,7 +56,7 @@ const lines: Partial<Record<RaftEvent, LogLine>> = {
 };
 
 export interface EventLogContext {
-  readonly logger: Logger;
+  readonly log: SummarizedLog;
   readonly dataFolder: string;
   readonly describe: (streamId: number) => string;
   /** Whether no other voter has the stream, and no observer is known. */
@@ -65,7 +65,7 @@ export interface EventLogContext {
 
 /** Logs the notable events among a step's effects. */
 export function logRaftEvents(effects: readonly Effect[], context: EventLogContext): void {
-  const { logger, dataFolder: folder, describe, isOnlyCopy } = context;
+  const { log, dataFolder: folder, describe, isOnlyCopy } = context;
   for (const effect of effects) {
     if (effect.kind !== "event") continue;
     const line = lines[effect.event];
@@ -75,6 +75,6 @@ export function logRaftEvents(effects: readonly Effect[], context: EventLogConte
     const what = needsOperator
       ? `is corrupt on this node, and no other running node has a copy: ${repairStep({ folder })}`
       : line.what;
-    logger[line.level]({ streamId, term }, `The log of ${describe(streamId)} ${what}`);
+    log.log(effect.event, line.level, { streamId, term }, `The log of ${describe(streamId)} ${what}`);
   }
 }

@@ -3,6 +3,7 @@
  * names no disks, and it changes before the records move.
  * @module
  */
+import { IdRows } from "../../base/id-rows.ts";
 import { decodeMetaChange } from "../../catalogue/change.ts";
 import { BatchKind, type StoredBatch } from "../../model/batch.ts";
 import { type NodeId, nodeOf, type ReplicaId } from "../../raft/types.ts";
@@ -19,8 +20,16 @@ export interface DiskHistory {
 export async function readDiskHistory(batches: AsyncIterable<StoredBatch>): Promise<DiskHistory> {
   /** The index of the last batch at which each replica was a voter. */
   const votedUntil = new Map<ReplicaId, number>();
-  /** For each stream that was created with a placement: the index at which it was first placed on each node. */
-  const placedSince = new Map<number, Map<NodeId, number>>();
+  /** For each node: the index at which a stream was first placed there, if the stream was created with a placement. */
+  const placedSince = new Map<NodeId, IdRows<"index">>();
+  const isKnown = (id: number) => [...placedSince.values()].some((since) => since.has(id));
+  const place = (id: number, nodes: readonly NodeId[], index: number) => {
+    for (const node of nodes) {
+      const since = placedSince.get(node) ?? new IdRows("index");
+      placedSince.set(node, since);
+      if (!since.has(id)) since.set(id, "index", index);
+    }
+  };
   let current: readonly ReplicaId[] = [];
   let end = 0;
   for await (const batch of batches) {
@@ -31,21 +40,18 @@ export async function readDiskHistory(batches: AsyncIterable<StoredBatch>): Prom
     current = votersIn(batch) ?? current;
     for (const voter of current) votedUntil.set(voter, index);
     const change = kind === BatchKind.records ? decodeMetaChange(payload) : undefined;
-    if (change?.kind === "created" && change.nodes.length > 0) {
-      placedSince.set(index, new Map(change.nodes.map((node) => [node, index])));
-    }
-    for (const { id, nodes } of change?.kind === "placed" ? change.placements : []) {
-      const since = placedSince.get(id);
-      for (const node of nodes) since?.set(node, since.get(node) ?? index);
-    }
+    if (change?.kind === "created") place(index, change.nodes, index);
+    for (const { id, nodes } of change?.kind === "placed" ? change.placements : [])
+      if (isKnown(id)) place(id, nodes, index);
   }
   // A standalone node has no name. The log names its disk again when the cluster grows.
   const named = [...votedUntil].filter(([voter]) => nodeOf(voter) !== "");
   return {
     voters: named.map(([voter]) => voter),
     holders(streamId) {
-      const since = placedSince.get(streamId);
-      const firstIndex = (node: NodeId) => (since ? (since.get(node) ?? end) : streamId);
+      const wasPlaced = isKnown(streamId);
+      const firstIndex = (node: NodeId) =>
+        wasPlaced ? placedSince.get(node)?.get(streamId, "index") || end : streamId;
       return named.flatMap(([voter, until]) => (firstIndex(nodeOf(voter)) <= until ? voter : []));
     },
   };

@@ -61,7 +61,11 @@ export function findLosses(seen: CopiesSeen): Losses {
     else if (corrupt) lost.push(awaitingRepair(stream, corrupt, reported));
     else if (stream.soleVoter?.replica) resumed.push(stream);
   }
-  return { lost: lost.sort((a, b) => (a.stream.creation.name < b.stream.creation.name ? -1 : 1)), resumed };
+  return { lost: byName(lost), resumed };
+}
+
+export function byName(lost: LostMajority[]): LostMajority[] {
+  return lost.sort((a, b) => (a.stream.creation.name < b.stream.creation.name ? -1 : 1));
 }
 
 function canElect(copies: readonly StreamCopy[]): boolean {

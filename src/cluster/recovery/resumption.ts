@@ -8,9 +8,11 @@
  * @module
  */
 
+import { IdRows } from "../../base/id-rows.ts";
 import type { MetaChange } from "../../catalogue/change.ts";
 import { TailraceError } from "../../model/errors.ts";
 import { consumersName } from "../../model/stream-name.ts";
+import type { StreamCopy } from "../../peer/copies.ts";
 import type { NodeId } from "../../raft/types.ts";
 import type { RepairedCopies, ResumeProgress } from "../../routing/cluster-changes.ts";
 import type { Placement, StoredStream } from "../../wire/catalogue.ts";
@@ -36,8 +38,19 @@ export async function resumeRepaired(context: AdminContext, { node, ids }: Repai
   // A new leader may not have applied all creations yet.
   const unknown = ids.filter((id) => id >= context.streams.catalogue.end);
   const streams = ids.flatMap((id) => context.streams.catalogue.stream(id) ?? []);
-  const { answers, late } = await survey(context);
-  if (late.length > 0) throw notReported(late);
+  const only = new IdRows();
+  for (const id of ids) only.add(id);
+  const copies = new Map<NodeId, StreamCopy[]>();
+  const surveyed = await survey(context, { only }, (part, { start, end }) => {
+    for (const [node, answer] of part.answers) {
+      const wanted = answer.copies.filter(({ group }) => group >= start && group < end && only.has(group));
+      copies.set(node, [...(copies.get(node) ?? []), ...wanted]);
+    }
+  });
+  if (surveyed.late.length > 0) throw notReported(surveyed.late);
+  const answers = new Map(
+    [...surveyed.answers].map(([id, answer]) => [id, { ...answer, copies: copies.get(id) ?? [] }]),
+  );
   const readers = otherReaders(context);
   const seen = context.members().flatMap(({ id, role }) => (role === "observer" && readers.includes(id) ? id : []));
   // rule repair-awaits-known-observers: one that gossip has forgotten may have the records that the repair has lost
@@ -67,9 +80,10 @@ export async function resume(
   losses: readonly LostMajority[],
 ): Promise<TailraceError | undefined> {
   const deleting = losses.filter(({ stream, missing }) => stream.isDeleting && missing.length === 0);
-  await Promise.all(
-    deleting.map(({ stream }) => context.committed(unfinished, context.streams.endDeletion(stream.id), unfinishedHint)),
-  );
+  const end = ({ stream }: LostMajority) =>
+    context.committed(unfinished, context.streams.endDeletion(stream.id), unfinishedHint);
+  for (let at = 0; at < deleting.length; at += decisionsMax)
+    await Promise.all(deleting.slice(at, at + decisionsMax).map(end));
   const decisions = losses.flatMap((loss) => {
     const { stream, best, missing, isPending } = loss;
     if (nodeToRepair(loss) !== undefined) return [];
@@ -78,7 +92,7 @@ export async function resume(
     const soleVoter = { replica: best.replica, endIndex: best.endIndex, number: (last?.number ?? 0) + 1 };
     return [{ placement: { id, nodes, soleVoter }, endOffset: best.endOffset }];
   });
-  const consumersId = consumersIdOf(context);
+  const consumersId = context.streams.catalogue.idOf(consumersName);
   const ofConsumers = decisions.find(({ placement }) => placement.id === consumersId);
   if (ofConsumers !== undefined) await record(context, [ofConsumers]);
   // With its last copy, `_consumers` has lost all positions. Waiting for it would keep every stream from recovering.
@@ -95,10 +109,6 @@ export async function resume(
     await record(context, some);
   }
   return undefined;
-}
-
-function consumersIdOf({ streams }: AdminContext): number | undefined {
-  return [...streams.catalogue.streams()].find(({ creation }) => creation.name === consumersName)?.id;
 }
 
 function consumersUnavailable(cause: TailraceError): TailraceError {

@@ -13,6 +13,7 @@ import { type ChosenVoters, noneChosen } from "../../wire/catalogue.ts";
 import { checkCanBranch } from "../changes/feature-gate.ts";
 import { AdminContext } from "../common/admin-context.ts";
 import { recoverStreams } from "./stream-recovery.ts";
+import { survey } from "./survey.ts";
 
 const lostVoters = ["d/0d/0", "e/0e/0"];
 
@@ -321,7 +322,7 @@ test("the report shows a copy as it was before it resumed", async () => {
         change(nodes.c, { endIndex: isWriting ? 10 : 12 });
         isWriting = false;
       }
-      return await copiesOf(node, []);
+      return await copiesOf(node, [], { start: 0, end: 3 });
     },
   });
   const { streams } = await recoverStreams(context, { lostNodes: ["d", "e"], accepted: "any" });
@@ -358,4 +359,55 @@ test("a stream whose deletion waited for a leader is deleted", async () => {
   const { recover, state } = clusterWith();
   state.streams = state.streams.map((stream) => ({ ...stream, isDeleting: stream.id === 2 }));
   assert.deepEqual([await recover(planOf({})), state.streams.length], [["s1 on a, recovered"], 1]);
+});
+
+describe("a recovery among many streams", () => {
+  test("lists a limited number, says how many are left, and recovers those with the next plan", async () => {
+    const { context } = clusterWith();
+    const run = async (accepted: RecoveryRequest["accepted"]) => {
+      const { streams, unlisted } = await recoverStreams(context, { lostNodes: ["d", "e"], accepted }, 1);
+      return [...streams.map(({ name, isRecovered }) => `${name} ${isRecovered}`), unlisted];
+    };
+    assert.deepEqual(await run(undefined), ["s1 false", 1]);
+    assert.deepEqual(await run("any"), ["s1 true", "s2 false", 1]);
+    assert.deepEqual(await run("any"), ["s2 true", 0]);
+  });
+
+  test("excludes no disk that only an unlisted stream needs", async () => {
+    const { context, nodes, change, isUnchanged } = clusterWith();
+    change(nodes.c, { voters: ["c/0c/0", "b/99/0", "d/0d/0"] });
+    const recovery = recoverStreams(context, { lostNodes: ["d", "e"], accepted: "any" }, 1);
+    await assert.rejects(recovery, /disks that don't run, of these nodes: b/);
+    assert.equal(isUnchanged(), true);
+  });
+
+  test("asks about 10,000 streams at a time, and distrusts a node that stops in between", async () => {
+    const { context, nodes, state } = clusterWith();
+    const entry = state.streams[0] ?? assert.fail();
+    const catalogue = catalogueOf(
+      Array.from({ length: 10_001 }, (_, at) => ({
+        ...entry,
+        id: at + 1,
+        creation: { ...entry.creation, name: `s${at}` },
+      })),
+      [],
+      state.chosen,
+    );
+    Object.defineProperty(context.streams, "catalogue", { value: catalogue });
+    const parts: number[][] = [];
+    const { late } = await survey(context, {}, (_, { start, end }) => {
+      parts.push([start, end]);
+      nodes.c.isUp = false;
+    });
+    assert.deepEqual(
+      { parts, late },
+      {
+        parts: [
+          [0, 10_001],
+          [10_001, Number.POSITIVE_INFINITY],
+        ],
+        late: ["c"],
+      },
+    );
+  });
 });

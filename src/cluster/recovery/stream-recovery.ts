@@ -5,17 +5,21 @@
  * 2. The losses are compared with the operator's plan.
  * 3. All folders that haven't answered are excluded (`exclusion.ts`).
  * 4. The nodes report again, and each stream that is still within the plan resumes (`resumption.ts`).
+ * A run lists and resumes a limited number of streams. The others need another plan.
  * @module
  */
 
+import { IdRows } from "../../base/id-rows.ts";
 import { invalidField } from "../../model/errors.ts";
 import { beyondPlan, type Loss, newPlanHint, whyBeyondPlan } from "../../model/loss-plan.ts";
-import { diskOf, type NodeId, nodeOf } from "../../raft/types.ts";
+import { consumersName } from "../../model/stream-name.ts";
+import { diskOf, type NodeId, nodeOf, type ReplicaId } from "../../raft/types.ts";
 import type { RecoveredStream, RecoveryReport, RecoveryRequest } from "../../routing/cluster-view.ts";
+import type { StoredStream } from "../../wire/catalogue.ts";
 import { type AdminContext, listed, notReady, rejected } from "../common/admin-context.ts";
 import { type DiskHistory, readDiskHistory } from "./disk-history.ts";
 import { excludeAllBut } from "./exclusion.ts";
-import { copyLeft, findLosses, type Losses, type LostMajority, nodeToRepair } from "./lost-copies.ts";
+import { byName, copyLeft, findLosses, type Losses, type LostMajority, nodeToRepair } from "./lost-copies.ts";
 import {
   cannotRecover,
   completeDecisions,
@@ -27,8 +31,11 @@ import {
 } from "./resumption.ts";
 import { type Survey, survey } from "./survey.ts";
 
-/** Time to wait for the recovered streams. There may be thousands. */
+/** Time to wait for the recovered streams, and for each of them if there are very many. */
 const recoveryMaxMs = 30_000;
+const resumptionMaxMs = 3;
+/** A lost stream takes about 3 KB until the response is sent. */
+const defaultListedMax = 50_000;
 /** Gossip may never find a node that died before this node started, so the wait for the named nodes needs a limit. */
 const gossipMaxMs = 5_000;
 
@@ -41,12 +48,25 @@ interface Recovery {
   readonly catalogueEnd: number;
   /** The term in which this node leads `_meta`. */
   readonly term: number;
+  readonly listedMax: number;
+  /** Default: all streams. */
+  readonly only?: IdRows | undefined;
 }
 
-type Scan = Survey & Losses;
+interface Scan extends Survey, Losses {
+  /** The lost streams beyond `listedMax`. */
+  readonly unlisted: { count: number; first?: LostMajority; readonly missing: Set<NodeId> };
+  /** The voters that any copy names. */
+  readonly voters: ReadonlySet<ReplicaId>;
+  readonly tookMs: number;
+}
 
 /** @throws {TailraceError} */
-export async function recoverStreams(context: AdminContext, request: RecoveryRequest): Promise<RecoveryReport> {
+export async function recoverStreams(
+  context: AdminContext,
+  request: RecoveryRequest,
+  listedMax = defaultListedMax,
+): Promise<RecoveryReport> {
   const { lostNodes: named, accepted } = request;
   const { clusterId } = context.dependencies;
   if (typeof accepted === "object" && accepted.subject !== clusterId) {
@@ -55,12 +75,12 @@ export async function recoverStreams(context: AdminContext, request: RecoveryReq
   }
   const { term } = context.meta(cannotRecover);
   const history = await readDiskHistory(context.streams.meta.batches(0));
-  const recovery = { context, named, history, catalogueEnd: context.streams.catalogue.end, term };
+  const recovery = { context, named, history, catalogueEnd: context.streams.catalogue.end, term, listedMax };
   const first = await firstScan(recovery);
   // A plan has passed this check, and its nodes may have returned since.
   if (typeof accepted !== "object") checkNames(recovery, first);
   const epoch = Math.max(0, ...[...first.answers.values()].map(({ epochs }) => epochs?.required ?? 0));
-  const facts = { clusterId, down: first.silent, epoch };
+  const facts = { clusterId, down: first.silent, epoch, unlisted: first.unlisted.count };
   const report = (streams: readonly RecoveredStream[]) => ({
     ...facts,
     streams,
@@ -76,15 +96,23 @@ export async function recoverStreams(context: AdminContext, request: RecoveryReq
   if (wasCarriedOut && !hasUnfinished(recovery, first, accepted.losses)) return unchanged;
   checkComplete(recovery, first);
   const planned = accepted === "any" ? lossesOf(first.lost) : accepted.losses;
+  // Another stream is listed in the place of each that was deleted since the plan. It is left for the next plan.
+  const plannedIds = new Set(planned.map(({ id }) => id));
+  const checked = lossesOf(first.lost).filter(({ id }) => first.unlisted.count === 0 || plannedIds.has(id));
   // rule plan-is-checked-first: a rejected plan must not have excluded any disk
-  const why = whyBeyondPlan(planned, lossesOf(first.lost));
+  const why = whyBeyondPlan(planned, checked);
   if (why !== undefined) throw rejected(cannotRecover, why, `Nothing was changed. ${newPlanHint}`);
   // rule exclude-before-resuming
   await excludeAllBut(context, first, {
     knownDisks: knownDisks(recovery, first),
     checkLeads: () => checkLeads(recovery),
   });
-  return report(await resumeStreams(recovery, first, planned));
+  const { first: next } = first.unlisted;
+  if (next === undefined) return report(await resumeStreams(recovery, first, planned));
+  const only = new IdRows();
+  for (const { stream } of first.lost) only.add(stream.id);
+  // The last row tells clients that know no `unlisted` that streams are left.
+  return report([...(await resumeStreams({ ...recovery, only }, first, planned)), rowOf(next, false)]);
 }
 
 /**
@@ -141,18 +169,43 @@ function isListed({ streams }: AdminContext, node: NodeId): boolean {
 
 /** @param decidedEnd The index of the catalogue after the last decision. A node must know whether it was chosen. */
 async function scan(recovery: Recovery, absent: readonly NodeId[], decidedEnd = recovery.catalogueEnd): Promise<Scan> {
-  const { context, named, history, catalogueEnd } = recovery;
-  const surveyed = await survey(context, { named, absent, catalogueEnd: decidedEnd });
-  const { catalogue } = context.streams;
-  const { lostDisks } = catalogue.facts.chosen;
-  const losses = findLosses({
-    streams: [...catalogue.streams()].filter(({ id }) => id < catalogueEnd),
-    answers: surveyed.answers,
-    unnamed: surveyed.silent.filter((node) => !named.includes(node)),
-    history,
-    isGivenUp: (replica) => named.includes(nodeOf(replica)) || lostDisks.includes(diskOf(replica)),
+  const { context, named, history, catalogueEnd, listedMax, only } = recovery;
+  const [lost, resumed]: [LostMajority[], StoredStream[]] = [[], []];
+  const unlisted: Scan["unlisted"] = { count: 0, missing: new Set() };
+  const voters = new Set<ReplicaId>();
+  const { clock } = context.dependencies;
+  const startMs = clock.monotonicMs();
+  const scope = { named, absent, catalogueEnd: decidedEnd, only };
+  const surveyed = await survey(context, scope, ({ answers, silent }, { start, end }) => {
+    const { catalogue } = context.streams;
+    const { lostDisks } = catalogue.facts.chosen;
+    const streams = [];
+    for (const { id } of catalogue.scan(start)) {
+      if (id >= Math.min(end, catalogueEnd)) break;
+      if (only?.has(id) ?? true) streams.push(catalogue.stream(id) ?? []);
+    }
+    const found = findLosses({
+      streams: streams.flat(),
+      answers,
+      unnamed: silent.filter((node) => !named.includes(node)),
+      history,
+      isGivenUp: (replica) => named.includes(nodeOf(replica)) || lostDisks.includes(diskOf(replica)),
+    });
+    resumed.push(...found.resumed);
+    for (const loss of found.lost) {
+      // No other stream can resume before `_consumers`.
+      if (lost.length < listedMax || loss.stream.creation.name === consumersName) lost.push(loss);
+      else {
+        unlisted.count += 1;
+        unlisted.first ??= loss;
+        // rule unlisted-streams-need-their-disks: the recovery would exclude a disk that the operator hasn't given up
+        for (const node of loss.missing) unlisted.missing.add(node);
+      }
+    }
+    for (const { copies } of answers.values())
+      for (const copy of copies) for (const voter of copy.voters) voters.add(voter);
   });
-  return { ...surveyed, ...losses };
+  return { ...surveyed, lost: byName(lost), resumed, unlisted, voters, tookMs: clock.monotonicMs() - startMs };
 }
 
 /** Rejects a name that is probably a mistake: that of an unknown node, or of one that has lost no disk. */
@@ -178,17 +231,17 @@ function checkNames(recovery: Recovery, first: Scan): void {
 }
 
 /** The disks that any log names. A standalone node's voter has no node id. */
-function knownDisks({ context, history }: Recovery, { answers }: Scan): string[] {
-  const voters = [...answers.values()].flatMap(({ copies }) => copies.flatMap((copy) => copy.voters));
+function knownDisks({ context, history }: Recovery, { voters }: Scan): string[] {
   const replicas = new Set([...context.metaVoters(), ...history.voters, ...voters]);
   return [...new Set([...replicas].filter((replica) => nodeOf(replica) !== "").map(diskOf))];
 }
 
-function checkComplete({ named }: Recovery, { silent, lost }: Scan): void {
+function checkComplete({ named }: Recovery, { silent, lost, unlisted }: Scan): void {
   // rule every-node-answers-or-is-named: its folder is about to be excluded, and may have the best copies
   const unnamed = new Set([
     ...silent.filter((node) => !named.includes(node)),
     ...lost.flatMap(({ missing }) => missing),
+    ...unlisted.missing,
   ]);
   if (unnamed.size === 0) return;
   const why = `records may be on disks that don't run, of these nodes: ${listed([...unnamed].sort(), namesMax)}`;
@@ -213,6 +266,7 @@ async function resumeStreams(recovery: Recovery, first: Scan, planned: readonly 
   let open = new Set(losses.keys());
   let obstacle: Error | undefined;
   let decidedEnd = recovery.catalogueEnd;
+  const waitMaxMs = Math.max(recoveryMaxMs, resumptionMaxMs * losses.size) + 2 * first.tookMs;
   await context.until(async () => {
     // rule survey-after-exclusion: until then, the old majority of a stream could still commit
     const { late, silent, lost, resumed } = await scan(recovery, first.silent, decidedEnd);
@@ -233,7 +287,7 @@ async function resumeStreams(recovery: Recovery, first: Scan, planned: readonly 
     const needsOperator = (loss: LostMajority) =>
       loss.missing.length > 0 || nodeToRepair(loss) !== undefined || (excess.has(loss.stream.id) && !loss.isPending);
     return lost.every(needsOperator);
-  }, recoveryMaxMs);
+  }, waitMaxMs);
   if (obstacle !== undefined) throw obstacle;
   const kept = [...losses.values()].filter(
     ({ stream }) => context.streams.catalogue.stream(stream.id)?.isDeleting === false,

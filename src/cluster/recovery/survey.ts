@@ -1,9 +1,13 @@
 /**
- * Asks every node that may have a copy of a stream for its copies.
+ * Asks every node that may have a copy of a stream for its copies. The copies of a million streams would take
+ * gigabytes, so the nodes are asked about a part of the catalogue at a time.
  * @module
  */
+import { firstOf } from "../../base/id-classes.ts";
+import type { IdRows } from "../../base/id-rows.ts";
+import { sleep } from "../../base/sleep.ts";
 import { excludes, noEpochs } from "../../model/epochs.ts";
-import type { NodeCopies } from "../../peer/copies.ts";
+import type { GroupRange, NodeCopies } from "../../peer/copies.ts";
 import type { NodeId } from "../../raft/types.ts";
 import type { AdminContext } from "../common/admin-context.ts";
 
@@ -22,9 +26,47 @@ export interface SurveyScope {
   readonly absent?: readonly NodeId[];
   /** A node is late until it has applied the catalogue up to this index. */
   readonly catalogueEnd?: number;
+  /** Parts without one of these streams may be skipped. */
+  readonly only?: IdRows | undefined;
 }
 
-export async function survey(context: AdminContext, scope: SurveyScope = {}): Promise<Survey> {
+const partStreamsMax = 10_000;
+
+/**
+ * Resolves with the first part. A node also counts as late if it has not answered for all parts alike.
+ * @param visit Gets each part, with the ids that it covers.
+ */
+export async function survey(
+  context: AdminContext,
+  scope: SurveyScope,
+  visit: (part: Survey, groups: GroupRange) => void,
+): Promise<Survey> {
+  let groups = partFrom(context, scope.only?.next(0) ?? 0);
+  const first = await surveyPart(context, scope, groups);
+  visit(first, groups);
+  const late = new Set(first.late);
+  while (groups.end < Number.POSITIVE_INFINITY && late.size === 0) {
+    const start = scope.only ? scope.only.next(groups.end) : groups.end;
+    if (start === undefined) break;
+    // A sole node answers without any wait.
+    await sleep(context.dependencies.clock, 0);
+    groups = partFrom(context, start);
+    const part = await surveyPart(context, { ...scope, absent: first.silent }, groups);
+    for (const node of part.late) late.add(node);
+    // rule parts-have-the-same-answers: the copies of a node that stops meanwhile would count as lost
+    for (const node of new Set([...first.answers.keys(), ...part.answers.keys()]))
+      if (first.answers.get(node)?.disk !== part.answers.get(node)?.disk) late.add(node);
+    visit(part, groups);
+  }
+  return { ...first, late: [...late] };
+}
+
+function partFrom({ streams }: AdminContext, start: number): GroupRange {
+  const [last, next] = firstOf(streams.catalogue.scan(start), partStreamsMax + 1).slice(partStreamsMax - 1);
+  return { start, end: last && next ? last.id + 1 : Number.POSITIVE_INFINITY };
+}
+
+async function surveyPart(context: AdminContext, scope: SurveyScope, groups: GroupRange): Promise<Survey> {
   const { named = [], absent = [], catalogueEnd = 0 } = scope;
   const { facts, placement } = context.streams.catalogue;
   const { removed, excluded = [], observers = [] } = facts.chosen;
@@ -34,7 +76,7 @@ export async function survey(context: AdminContext, scope: SurveyScope = {}): Pr
   const nodes = [...new Set([...context.members().map(({ id }) => id), ...needed, ...removed])].sort();
   const answers = new Map<NodeId, NodeCopies>();
   const ask = async (node: NodeId) => {
-    const copies = await context.dependencies.copiesOf(node, nodes);
+    const copies = await context.dependencies.copiesOf(node, nodes, groups);
     if (copies) answers.set(node, copies);
   };
   await Promise.all(nodes.filter((node) => node !== "" && (!absent.includes(node) || context.isUp(node))).map(ask));

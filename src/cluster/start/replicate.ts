@@ -4,6 +4,7 @@
  */
 
 import { Code, ConnectError } from "@connectrpc/connect";
+import { SummarizedLog } from "../../base/summarized-log.ts";
 import { errorMessageOf } from "../../base/thrown.ts";
 import { systemHash } from "../../host/hash.ts";
 import { isShortLived } from "../../model/lifetime.ts";
@@ -51,7 +52,12 @@ export async function startReplication(joined: Joined): Promise<Replicating> {
   const knownObservers = () => current.routing?.streams.catalogue.facts.chosen.observers ?? [];
   const isOnlyCopy = (id: number): boolean =>
     driver.peek(id)?.isSoleVoter === true && observers().length + knownObservers().length === 0;
-  const eventLog = { logger, dataFolder: options.dataFolder, describe, isOnlyCopy };
+  const eventLog = {
+    log: new SummarizedLog(logger, options.host.clock),
+    dataFolder: options.dataFolder,
+    describe,
+    isOnlyCopy,
+  };
   const watch = new ReplicationWatch({
     missedAfterMs: missedAfterHeartbeats * lanSettings.heartbeatMs,
     nowMs: () => options.host.clock.monotonicMs(),
@@ -155,6 +161,7 @@ function replicasOf(
 ): ClusterReplicas {
   const { options, current, folder, membership } = joined;
   const { cluster, limits, logger } = options;
+  const streamLog = new SummarizedLog(logger, options.host.clock);
   const placer = new Placer();
   const guard = rebuildGuardOf(joined);
   return new ClusterReplicas({
@@ -183,7 +190,9 @@ function replicasOf(
     isHeldElsewhere: (group) => guard.allows(group),
     rebuilt: (group) => {
       watch.renewed += 1;
-      logger.warn(
+      streamLog.log(
+        "rebuilt",
+        "warn",
         { streamId: group },
         `The log of ${current.describeStream(group)} is corrupt on this node: copying it again from another node`,
       );
@@ -198,7 +207,9 @@ function replicasOf(
     },
     left: ({ id, creation }) => {
       watch.left += 1;
-      logger.info(
+      streamLog.log(
+        "left",
+        "info",
         { streamId: id },
         `The stream "${creation.name}" was moved to other nodes: the copy on this node was removed`,
       );

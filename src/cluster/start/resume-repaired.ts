@@ -13,6 +13,7 @@ import type { Routing } from "./route.ts";
 
 /** Each round lists the copies of all nodes, so the pause grows with the number of streams. */
 const pausePerStreamMs = 0.25;
+const idsPerRequestMax = 10_000;
 
 /** @returns A function that says why the streams have to wait, and what to do. */
 export function resumeRepairedStreams(
@@ -31,11 +32,16 @@ export function resumeRepairedStreams(
       timer.cancel();
       return report(undefined);
     }
-    const { waitingIds, missing } = await cluster.resumeRepaired({ node, ids }, itself);
+    const parts = [];
+    for (let at = 0; at < ids.length; at += idsPerRequestMax)
+      parts.push(await cluster.resumeRepaired({ node, ids: ids.slice(at, at + idsPerRequestMax) }, itself));
+    const waitingIds = parts.flatMap((part) => part.waitingIds);
+    const missing = [...new Set(parts.flatMap((part) => part.missing))];
     await keepRepaired(options.host.disk, dataFolder, waitingIds);
     const hint = `Start ${missing.join(", ")}, which may have the lost records. To do without, see "tailrace cluster recover"`;
     resumeHints.clear();
-    for (const id of missing.length > 0 ? waitingIds : []) resumeHints.set(id, `The stream was repaired. ${hint}`);
+    const streamHint = `The stream was repaired. ${hint}`;
+    for (const id of missing.length > 0 ? waitingIds : []) resumeHints.set(id, streamHint);
     report(missing.length > 0 ? hint : undefined);
   };
   // The first pause lets gossip find the observers.

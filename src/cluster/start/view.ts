@@ -102,10 +102,12 @@ function openView(routing: Routing, rewindConsumers: RewindConsumers): LocalView
     leadersChosen: () => reconciler.leadersChosen(),
     askWhetherReads: (node, need) => others.ask(node, (transport) => askWhetherReads(transport, node, need)),
     askPushKeys: (node) => others.ask(node, (transport) => askPushKeys(transport, node)),
-    copiesOf: async (node, voters) =>
+    copiesOf: async (node, voters, groups) =>
       node === routing.node
-        ? current.copies(voters, { withAll: true })
-        : await others.ask(node, (transport) => askCopies(transport, clusterId, node, voters, { withAll: true })),
+        ? current.copies(voters, { withAll: true, fromGroup: groups.start, endGroup: groups.end })
+        : await others.ask(node, (transport) =>
+            askCopies(transport, clusterId, node, voters, { withAll: true, groups }),
+          ),
     async raiseEpochs(node, change) {
       if (node === routing.node) return await current.raiseEpochs(change);
       const isDone = await others.ask(node, (transport) =>

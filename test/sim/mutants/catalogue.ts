@@ -34,7 +34,7 @@ export const catalogue: Mutants = {
     {
       broken: "all placements are checked after each deletion",
       rule: "pause-between-checks",
-      instead: "return pausedMs >= checkEveryMs || hasChanged;",
+      instead: "return isOld || hasChanged;",
       fails: "src/placement/meta-leader.test.ts > checks the placements of many streams only",
     },
     {

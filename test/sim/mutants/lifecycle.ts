@@ -142,6 +142,12 @@ export const lifecycle: Mutants = {
       fails: `${expiry} > a renewal that is committed just before`,
     },
     {
+      broken: "all streams that are due are under way at once",
+      rule: "expiry-bounds-its-work",
+      instead: "const room = underWayMax;",
+      fails: `${expiry} > of many streams that fall due together`,
+    },
+    {
       broken: "a stream expires while its renewal waits",
       rule: "waiting-renewal-defers-expiry",
       instead: "const isUsed = false;",

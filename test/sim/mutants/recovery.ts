@@ -15,6 +15,18 @@ export const recovery: Mutants = {
       fails: `${file} > needs a removed node`,
     },
     {
+      broken: "a node that stops during a survey loses its later copies",
+      rule: "parts-have-the-same-answers",
+      instead: "",
+      fails: `${file} > asks about 10,000 streams at a time`,
+    },
+    {
+      broken: "a recovery excludes a disk that an unlisted stream needs",
+      rule: "unlisted-streams-need-their-disks",
+      instead: "",
+      fails: `${file} > excludes no disk that only an unlisted`,
+    },
+    {
       broken: "a survey takes a slow node for lost",
       rule: "survey-awaits-running-nodes",
       instead: "return false;",

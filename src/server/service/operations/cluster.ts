@@ -163,12 +163,14 @@ async function recoverStreams(
     streams,
     down,
     epoch,
+    unlisted = 0,
     dataFolders = {},
   } = await call.race(openCluster(api).recoverStreams(request, call));
   return create(RecoverStreamsResponseSchema, {
     clusterId,
     streams: streams.map(recoveredMessage),
     downNodeIds: [...down],
+    unlisted,
     dataFolders: Object.entries(dataFolders).map(([nodeId, path]) => ({ nodeId, path })),
     ...epochField(epoch),
   });

@@ -12,6 +12,7 @@ export async function readCatalogue(store: Store, meta: CopiedLog): Promise<Surv
   const survey = await surveyLog(store, meta, ({ batches }, isConnected) => {
     for (const batch of batches) seen.visit(batch, isConnected);
   });
+  seen.endCatalogue();
   return { ...survey, seen };
 }
 

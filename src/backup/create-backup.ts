@@ -112,7 +112,7 @@ async function copyLogs(
   // would then silently omit streams.
   const { seen, damage } = await readCatalogue(store, meta);
   for (const { key, fault } of damage) await noteDamage(store, key, fault);
-  if (damage.length > 0) return undefined;
+  if (damage.length > 0 || seen.lacksPages) return undefined;
   const all = [...seen.catalogue.values()].filter(({ isDeleting, fork }) => !isDeleting && !fork?.isDraft);
   const names = all.map(({ creation }) => creation.name);
   checkMatches(selection, names, "the cluster");

@@ -107,8 +107,8 @@ export async function restoreLogs(
   if (damaged.length > 0 && !isAccepted(source, catalogue)) throw await rejection(source, catalogue);
   const last = catalogue.parts.at(-1)?.end;
   const endIndex = present(meta.pieces.at(-1), "the catalogue has no batch").endIndex;
-  // Each checkpoint has the whole catalogue, so only damage after the last one loses anything.
-  const isCatalogueWhole = last?.index === endIndex;
+  // A checkpoint and its pages have the whole catalogue, so only damage after the last one loses anything.
+  const isCatalogueWhole = last?.index === endIndex && !seen.lacksPages;
   const policy = isCatalogueWhole ? seen.facts.policy : policyOf(source, seen);
   const logs = manifest.logs.filter(({ id }) => id !== metaGroup && (!isCatalogueWhole || seen.catalogue.has(id)));
   await removeOtherLogs(

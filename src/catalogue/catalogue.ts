@@ -7,15 +7,18 @@
  */
 
 import { IdRows } from "../base/id-rows.ts";
+import { type BatchHeader, BatchKind, batchHeaderBytes } from "../model/batch.ts";
 import { DataFolderError } from "../model/disk-errors.ts";
 import { reservedNames } from "../model/fork.ts";
 import { type CatalogueFacts, catalogueFacts, type StoredCatalogue, type StoredStream } from "../wire/catalogue.ts";
+import type { CataloguePage, PageContents } from "../wire/catalogue-page.ts";
 import type { GatedFeature } from "../wire/features.ts";
 import { splitCreation } from "../wire/split-creation.ts";
-import { applyChange, type MetaChange } from "./change.ts";
+import { applyChange, decodeMetaChange, type MetaChange } from "./change.ts";
 import type { Entries } from "./change-kind.ts";
 import { CatalogueEntries, type EntryFacts } from "./entries.ts";
 import { IdMap, Reservations } from "./id-collections.ts";
+import { Paging } from "./paging.ts";
 import { PlacementIndex, type PlacementView } from "./placement.ts";
 
 /** A change with its position in `_meta`. */
@@ -43,12 +46,15 @@ export type Publish = (events: readonly CatalogueEvent[]) => void;
 /** A slice ends with the change that brings it to this many events. */
 const sliceEvents = 1024;
 
-/** All entries that a checkpoint has between two ids, in the order of their ids. */
-interface EntryRange {
+/** A checkpoint or a page: all entries that the checkpoint has from `startId` on, and below `endId`. */
+interface Part extends PageContents {
+  readonly index: number;
   readonly startId: number;
   readonly endId: number;
-  readonly streams: readonly StoredStream[];
+  readonly isLast: boolean;
 }
+
+const noEnd = Number.POSITIVE_INFINITY;
 
 /** The view for other layers: the facts (policy, tokens, voters, features), the placement, and the streams. */
 export interface CatalogueView
@@ -59,6 +65,10 @@ export interface CatalogueView
       | "facts"
       | "latestFacts"
       | "uses"
+      | "has"
+      | "isRestoring"
+      | "paging"
+      | "pageCounts"
       | "size"
       | "memoryBytes"
       | "stream"
@@ -89,14 +99,32 @@ export class Catalogue {
   readonly #reservations = new Reservations();
   /** In log order. */
   #uncommitted: ReadChange[] = [];
-  /** The checkpoint that the next `commit` merges into the entries. */
-  #restored: { readonly end: number; readonly range: EntryRange } | undefined;
+  #paging = new Paging(0, false);
+  /** Set until a checkpoint is merged into the entries. `parts` have arrived since the last `commit`. */
+  #restoring: { readonly index: number; parts: Part[] } | undefined;
+  /** Since the node's start. */
+  readonly pageCounts = { written: 0, loaded: 0 };
 
   /** @param end The index after the checkpoint. */
   constructor(stored: StoredCatalogue, end: number) {
     this.facts = catalogueFacts(stored);
     this.restore(stored, end);
     this.commit(end, () => {});
+  }
+
+  /** Whether the entries are a mix of two states, because a checkpoint is being merged into them. */
+  get isRestoring(): boolean {
+    return this.#restoring !== undefined;
+  }
+
+  /** Whether the log lacks pages of the checkpoint that this catalogue was restored from. Changes wait meanwhile. */
+  get lacksPages(): boolean {
+    return this.#restoring !== undefined && this.#restoring.index === this.#paging.latest.due?.checkpointIndex;
+  }
+
+  /** The newest checkpoint of the log, and its pages. */
+  get paging(): Readonly<Pick<Paging, "latest" | "entryChanges">> {
+    return this.#paging;
   }
 
   /** Whether the cluster has used a feature. */
@@ -114,10 +142,19 @@ export class Catalogue {
     return this.#entries.memoryBytes;
   }
 
-  /** An upper bound for the size of all stream entries, defaults and quotas in a checkpoint. */
+  /** An upper bound for the size of the entries, in a checkpoint or in its pages. */
+  get entryBytes(): number {
+    return this.uses("many_streams") ? this.#entries.compactBytes : this.#entries.plainBytes;
+  }
+
+  /** An upper bound for the size of all stream entries, defaults and quotas in a checkpoint, without its pages. */
   get streamBytes(): number {
-    const entryBytes = this.uses("many_streams") ? this.#entries.compactBytes : this.#entries.plainBytes;
+    const entryBytes = this.uses("packed_streams") ? 0 : this.entryBytes;
     return entryBytes + (this.facts.defaults.size + this.facts.quotas.length) * defaultsMaxBytes;
+  }
+
+  has(id: number): boolean {
+    return this.#entries.has(id);
   }
 
   /** In the order of their ids. Each call of this method or of `stream` decodes new objects. */
@@ -190,20 +227,40 @@ export class Catalogue {
       .map(({ creation }) => creation.name);
   }
 
+  /** Adds a batch of `_meta` that is not committed yet. Returns its change. */
+  addBatch({ kind, index, appendTimeMicros }: BatchHeader, payload: Uint8Array): MetaChange | undefined {
+    if (kind === BatchKind.checkpoint) this.#paging.addCheckpoint(index, this.#isNextPaged);
+    if (kind !== BatchKind.records) return undefined;
+    const change = decodeMetaChange(payload);
+    if (change?.kind !== "page") this.add({ change, index, micros: appendTimeMicros });
+    else if (this.#paging.addPage(index, change, batchHeaderBytes + payload.length)) this.#addPage(index, change);
+    return change;
+  }
+
+  #addPage(index: number, { start, end, contents }: CataloguePage): void {
+    if (this.#restoring?.index !== start.checkpointIndex) return;
+    const toId = (id = noEnd) => (id < start.checkpointIndex ? id : noEnd);
+    this.#restoring.parts.push({ index, startId: toId(start.id), endId: toId(end?.id), isLast: !end, ...contents() });
+    this.pageCounts.loaded += 1;
+  }
+
   /** Adds a change that is not committed yet. */
   add(change: ReadChange): void {
     this.#uncommitted.push(change);
   }
 
   /**
-   * Continues from a committed checkpoint that has replaced the log. The changes in between are unknown, so the next
-   * `commit` reports the entries that differ.
+   * Continues from a committed checkpoint that has replaced the log. The changes in between are unknown, so `commit`
+   * reports the entries that differ, as their pages arrive.
    */
   restore(stored: StoredCatalogue, end: number): void {
+    const [index, isPaged] = [end - 1, stored.isPaged === true];
     this.facts = catalogueFacts(stored);
     this.#uncommitted = [];
+    this.#paging = new Paging(index, isPaged);
     const streams = stored.streams.toSorted((a, b) => a.id - b.id);
-    this.#restored = { end, range: { startId: 0, endId: Number.POSITIVE_INFINITY, streams } };
+    const whole = { index, startId: 0, endId: noEnd, isLast: true, streams, nameOrder: [] };
+    this.#restoring = { index, parts: isPaged ? [] : [whole] };
   }
 
   /**
@@ -216,20 +273,23 @@ export class Catalogue {
     const mayEndSlice = () => {
       if (publish && events.length >= sliceEvents) publish(events.splice(0));
     };
-    if (this.#restored) {
-      const restored = this.#restored;
-      this.#restored = undefined;
-      for (const event of this.#merge(restored.range)) {
-        events.push(event);
-        mayEndSlice();
-      }
-      this.end = restored.end;
+    for (const event of this.#mergeParts()) {
+      events.push(event);
+      mayEndSlice();
     }
+    // rule end-awaits-pages: a stream whose page is missing would count as deleted, and lose its log
+    if (this.#restoring) return events;
     const entries: Entries = {
       get: (id) => this.stream(id),
       hasName: (name) => this.idOf(name) !== undefined,
-      put: (stream) => events.push(this.#put(stream).event),
-      remove: (id) => events.push(...this.#remove(id)),
+      put: (stream) => {
+        this.#paging.beforeChange(stream.id, this.#entries);
+        events.push(this.#put(stream).event);
+      },
+      remove: (id) => {
+        this.#paging.beforeChange(id, this.#entries);
+        events.push(...this.#remove(id));
+      },
       pollFactor: (id) => this.placement.mark(id),
     };
     while ((this.#uncommitted[0]?.index ?? end) < end) {
@@ -238,6 +298,7 @@ export class Catalogue {
         for (const next of this.#uncommitted) {
           if (next.index >= end || (publish && events.length >= sliceEvents)) break;
           const { change, index, micros } = requireKnown(next);
+          this.#paging.commit(index);
           this.facts = applyChange(change, { facts: this.facts, entries, index, micros });
           this.end = Math.max(this.end, index + 1);
           applied += 1;
@@ -247,11 +308,28 @@ export class Catalogue {
       }
       mayEndSlice();
     }
+    this.#paging.commit(end);
     this.end = Math.max(this.end, end);
     return events;
   }
 
   /** State for a checkpoint at the end of the log: it includes uncommitted changes. */
+  checkpoint(): StoredCatalogue {
+    if (!this.#isNextPaged) return this.snapshot();
+    return { ...this.#preview(this.#uncommitted).facts, streams: [], isPaged: true };
+  }
+
+  get #isNextPaged(): boolean {
+    // rule pages-need-the-gate: an older node would find no streams in the checkpoint, and remove their logs
+    return this.latestFacts("featureUsed").features.includes("packed_streams");
+  }
+
+  /** The page that the leader must append next, if any. */
+  nextPage(maxBytes: number): CataloguePage | undefined {
+    return this.#restoring ? undefined : this.#paging.nextPage(this.#entries, maxBytes);
+  }
+
+  /** Like `checkpoint`, but always with an object for each entry. */
   snapshot(): StoredCatalogue {
     const { facts, changed } = this.#preview(this.#uncommitted);
     const streams = [...this.streams()].filter(({ id }) => !changed.has(id));
@@ -262,6 +340,10 @@ export class Catalogue {
   /** Discards the uncommitted changes from `index` on. */
   truncate(index: number): void {
     while ((this.#uncommitted.at(-1)?.index ?? -1) >= index) this.#uncommitted.pop();
+    this.#paging.truncate(index);
+    if (this.#restoring) this.#restoring.parts = this.#restoring.parts.filter((part) => part.index < index);
+    // Another leader's pages may have ids that the truncated ones lacked.
+    this.#entries.nameOrder = [];
   }
 
   /**
@@ -286,8 +368,22 @@ export class Catalogue {
     return { facts, changed };
   }
 
-  /** Makes the entries of a range equal to a checkpoint's. Yields each event right after its effect. */
-  *#merge({ startId, endId, streams }: EntryRange): Iterable<CatalogueEvent> {
+  /** Yields each event right after its effect. */
+  *#mergeParts(): Iterable<CatalogueEvent> {
+    const entries = this.#entries;
+    const { index = 0, parts = [] } = this.#restoring ?? {};
+    for (const part of parts.splice(0)) {
+      yield* this.#merge(part);
+      if (!entries.hasNameIndex) entries.nameOrder.push(part.nameOrder);
+      if (!part.isLast) continue;
+      entries.indexNames();
+      this.#restoring = undefined;
+      this.end = index + 1;
+    }
+  }
+
+  /** Makes the entries in a part's range equal to its own. */
+  *#merge({ startId, endId, streams }: Part): Iterable<CatalogueEvent> {
     const entries = this.#entries;
     let at = 0;
     for (const id of entries.keys(startId)) {
@@ -297,6 +393,9 @@ export class Catalogue {
       if (kept?.id !== id || kept.creation.name !== entries.nameOf(id)) yield* this.#remove(id);
     }
     for (const stream of streams) {
+      // A rebuilt catalogue may lack a newer stream of this name, which lies in the range of a later page.
+      const holder = entries.hasNameIndex && !entries.has(stream.id) ? this.idOf(stream.creation.name) : undefined;
+      if (holder !== undefined) yield* this.#remove(holder);
       const { event, isSame } = this.#put(stream);
       if (!isSame) yield event;
     }

@@ -37,6 +37,7 @@ import {
   toSoleVoter,
   toToken,
 } from "../wire/catalogue.ts";
+import { fromPage, toPage } from "../wire/catalogue-page.ts";
 import {
   archiveFeature,
   featuresOf,
@@ -338,6 +339,17 @@ export const changeKinds = {
     },
     // The change that marked an entry may be lost, or newer than a backup's copy of the catalogue.
     salvage: { entry: marked },
+  }),
+
+  /** Continues a checkpoint: see `paging.ts`. */
+  page: changeKind({
+    field: "page",
+    toMessage: toPage,
+    fromMessage: fromPage,
+    apply: () => undefined,
+    features: () => ["many_streams", "packed_streams"],
+    // Only a complete checkpoint lets `_meta` roll, and be trimmed.
+    isAcceptedWhenFull: true,
   }),
 
   chosen: changeKind({

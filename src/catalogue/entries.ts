@@ -18,7 +18,7 @@ import { NameIndex, nameIn } from "./name-index.ts";
 /**
  * Maximum size of all stream entries in a checkpoint of `_meta`, which is a batch of at most 8 MiB. The access policy
  * and the tokens have their own limits, and 32 KB are left for `Catalogue.chosen` and for streams that move to nodes
- * with longer names.
+ * with longer names. Entries in pages don't count.
  */
 export const catalogueMaxBytes = 7_700_000;
 
@@ -108,6 +108,10 @@ export class CatalogueEntries {
   }
 
   get names(): Pick<NameIndex, "idOf" | "idsFrom"> {
+    return this.#names ?? this.indexNames();
+  }
+
+  indexNames(): NameIndex {
     this.#names ??= new NameIndex(this.#rows, this.nameOrder.splice(0));
     return this.#names;
   }

@@ -18,5 +18,5 @@ export const defaultThresholds: Thresholds = {
   fewStreamsMax: 10_000,
   formerStreamsMax: 10_000,
   residentMax: 10_000,
-  pageMaxBytes: 1 << 20,
+  pageMaxBytes: 256 << 10,
 };

@@ -3,7 +3,7 @@ import { concurrently } from "../base/concurrently.ts";
 import type { Disk } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
 import { whyNotAfter } from "../log/format/batch-chain.ts";
-import { readBatch } from "../log/format/batch-reader.ts";
+import { readBatches } from "../log/format/batch-reader.ts";
 import { positionAfter } from "../log/format/stored-batch.ts";
 import type { SnapshotLog } from "../log/recovery/new-journal.ts";
 import { flushOffline } from "../log/recovery/offline-flush.ts";
@@ -83,11 +83,12 @@ export async function writeCatalogue(
   path: string,
   { hash, checkpoint, logNumber }: { hash: Hash; checkpoint: Uint8Array; logNumber: number },
 ): Promise<SnapshotLog> {
-  const batch = present(readBatch(checkpoint, metaGroup, hash), "the new checkpoint is invalid");
+  const batches = readBatches(checkpoint, metaGroup, hash);
+  const batch = present(batches[0], "the new catalogue has a checkpoint");
   const base = { index: batch.index, offset: batch.baseOffset };
   const empty = nothingFlushed(base);
   const log = { group: metaGroup, logNumber, flushed: empty, inSegments: empty };
-  const flushed = await flushOffline({ disk, hash, path }, log, [batch]);
+  const flushed = await flushOffline({ disk, hash, path }, log, batches);
   const { voters } = decodeCheckpoint(batch.payload.subarray(checkpointPrefixBytes));
   return { group: metaGroup, logNumber, state: flushedState(base, flushed, encodeVoters(voters)) };
 }

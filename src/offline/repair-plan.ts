@@ -210,11 +210,11 @@ function inventoryOf({ journal, logs, names }: CheckedFolder): Inventory {
   // A stream's id is the index of the catalogue batch that created it. If that batch is intact but the catalogue
   // doesn't list the stream, the stream was deleted, even if the journal lost its own record of the deletion.
   const isDeleted = (group: number) =>
-    names.deleted.has(group) || (!names.catalogue.has(group) && group < (meta?.end?.index ?? 0));
+    names.deleted.has(group) || (!names.lacksPages && !names.catalogue.has(group) && group < (meta?.end?.index ?? 0));
   const living = logs.filter(({ known }) => !isDeleted(known.group));
   return {
     meta,
-    isCatalogueCorrupt: journal?.isCorrupt === true || (meta !== undefined && isCorruptLog(meta)),
+    isCatalogueCorrupt: journal?.isCorrupt === true || names.lacksPages || (meta !== undefined && isCorruptLog(meta)),
     living,
     newestOf: new Map(living.map(({ known: { group } }) => [names.of(group), group])),
   };
@@ -241,7 +241,8 @@ function catalogueOutcome(folder: FolderPlan, inventory: Inventory, logs: readon
     case "in place": {
       const listed = folder.checked.names.catalogue;
       const metaPlan = logs.find(({ log }) => log === inventory.meta);
-      const losesChanges = inventory.isCatalogueCorrupt && (metaPlan?.end === undefined || metaPlan.lost !== undefined);
+      const isShortened = metaPlan?.end === undefined || metaPlan.lost !== undefined;
+      const losesChanges = inventory.isCatalogueCorrupt && (isShortened || folder.checked.names.lacksPages);
       if (folder.hasPeers) {
         // A lost log can be replaced by a new replica only if the catalogue has caught up with its stream's creation.
         const losesUnlisted = inventory.living.some(({ known, end }) => end === undefined && !listed.has(known.group));

@@ -215,7 +215,7 @@ function awaitingObservers({ checked, members, observers }: RepairPlan, catalogu
   );
   // A catalogue that is rebuilt twice still lacks what the first repair has lost.
   const from = members?.rebuilt ?? {
-    intactEnd: old?.end?.index ?? old?.known.base.index ?? 0,
+    intactEnd: (checked.names.lacksPages ? undefined : old?.end?.index) ?? old?.known.base.index ?? 0,
     end: checked.journal?.isCorrupt || !gapEnds ? undefined : Math.max(changedEnd, ...gapEnds),
     laterChanges: [...laterChanges],
     deleted: [...deleted].filter((id) => laterChanges.has(id)),

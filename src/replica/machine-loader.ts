@@ -3,6 +3,7 @@
  * - No log is read at startup, so the state machine of an unused stream costs nothing.
  * - Loading starts from a committed checkpoint and reads only control batches, unless the machine needs records. Of
  *   the other batches, only the last one can change the state that readers see: it may close the stream.
+ * - If pages of that checkpoint are missing, loading starts again from the base.
  * - Batches appended during loading are read too, until the machine has caught up.
  * @module
  */
@@ -40,6 +41,7 @@ export class MachineLoader {
   #isLoaded = false;
   /** Index of the checkpoint that the machine was restored from. */
   #from = 0;
+  #wasRestored = false;
   #committed = 0;
   /** Batches of records were skipped, and the header of the last one has not been read yet. */
   #hasSkipped = false;
@@ -64,10 +66,11 @@ export class MachineLoader {
   async load(canRepair = true): Promise<void> {
     await this.#slots.acquire(partyOf(this.#machine.name ?? ""));
     try {
-      while (this.#next !== this.#log.appliedEnd || this.#hasSkipped) {
+      while (this.#next !== this.#log.appliedEnd || this.#hasSkipped || this.#needsBase) {
         if (this.#next === undefined) await this.#restoreNewest();
         else if (this.#next !== this.#log.appliedEnd) await this.#readFrom(this.#next);
-        else await this.#readLastRecords(canRepair);
+        else if (this.#hasSkipped) await this.#readLastRecords(canRepair);
+        else this.#next = undefined;
       }
       // Report the commit index only now. If it were reported earlier, the machine would consider itself up to date
       // while it still lacked committed batches.
@@ -81,6 +84,11 @@ export class MachineLoader {
     } finally {
       this.#slots.release();
     }
+  }
+
+  get #needsBase(): boolean {
+    // rule load-complete-checkpoint: a leader couldn't append the missing pages, and neither could a standalone node
+    return this.#machine.lacksPages === true && this.#from > this.#log.base.index;
   }
 
   /** Initializes the machine for a new log, whose batch 0 will hold this state. */
@@ -166,7 +174,12 @@ export class MachineLoader {
     const newest = await this.#log.lastCheckpoint();
     const checkpoint = newest.index < this.#log.commit.index ? newest : await this.#committedCheckpoint();
     if (checkpoint === undefined || truncations !== this.#truncations) return;
-    this.#restore(decodeStoredCheckpoint(checkpoint), checkpoint.index);
+    const state = decodeStoredCheckpoint(checkpoint);
+    // Only the first load tries the newest pages. Later, the machine has listeners, which must not go back to the base.
+    const isTried = !state.catalogue?.isPaged || !this.#wasRestored;
+    const base = isTried ? checkpoint : await this.#batchAt(this.#log.base.index);
+    if (base === undefined || truncations !== this.#truncations) return;
+    this.#restore(isTried ? state : decodeStoredCheckpoint(base), base.index);
   }
 
   /** The base is always committed, but a replay from there would read all old snapshots. */
@@ -181,6 +194,7 @@ export class MachineLoader {
     this.termStarts = state.termStarts;
     this.deletingAt = undefined;
     this.#from = index;
+    this.#wasRestored = true;
     this.#next = index + 1;
     this.#machine.restore(state, index);
   }
@@ -219,6 +233,9 @@ export class MachineLoader {
     const batches = await this.#log.read(request);
     if (truncations !== this.#truncations) return;
     for (const batch of batches) this.#applyBatch(batch, batch.payload);
+    // Such a machine keeps each uncommitted batch in memory.
+    const end = index + batches.length;
+    if (this.#machine.needsRecords && end < appliedEnd) this.#machine.committed(Math.min(end, this.#log.commit.index));
     // After a disk failure, a batch that isn't durable can't be read. `whenDurable` then throws the failure.
     if (batches.length === 0) await this.#log.whenDurable(index);
   }

@@ -424,7 +424,8 @@ export class Replica implements ReplicaMachine {
   /** Sets the segment limits from the latest settings. Only a leader rolls segments, and never in a closed log. */
   #limitSegments(): void {
     const mayRoll = this.#loadedTerm !== undefined && this.#loader.deletingAt === undefined;
-    const settings = mayRoll ? this.#machine.settings : undefined;
+    // rule no-roll-before-last-page: a trim would remove the last checkpoint that has all its pages
+    const settings = mayRoll && !this.#machine.isPaging ? this.#machine.settings : undefined;
     if (settings === this.#settings) return;
     this.#settings = settings;
     this.#log.setSegmentLimits(settings && segmentLimitsOf(settings, this.#machine));

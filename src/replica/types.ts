@@ -42,6 +42,10 @@ export interface GroupMachine {
   readonly keepsSegments?: boolean;
   /** Whether the stream's close is committed. False until the machine is loaded. */
   readonly isClosed?: boolean;
+  /** Whether the log lacks pages of the restored checkpoint. Only `_meta` has pages. */
+  readonly lacksPages?: boolean;
+  /** Whether the log lacks pages of its newest checkpoint. */
+  readonly isPaging?: boolean;
   /** Restores the state of the checkpoint at `index`. `apply` follows for the batches after it. */
   restore(checkpoint: CheckpointState, index: number): void;
   /** This method and the next four are documented in `StateMachine` (`log/state/types.ts`). */

@@ -13,7 +13,9 @@ import { DataFolderError, NoSpaceError } from "../model/disk-errors.ts";
 import type { Limits } from "../model/limits.ts";
 import { metaGroup, metaName } from "../model/stream-name.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
+import { defaultThresholds, type Thresholds } from "../model/thresholds.ts";
 import type { Replica } from "../replica/replica.ts";
+import { isExpectedError } from "../replica/replica-errors.ts";
 import type { Replicas } from "../replica/replicas.ts";
 import { emptyState, type GroupMachine, type GroupState } from "../replica/types.ts";
 import { type ChosenVoters, noneChosen } from "../wire/catalogue.ts";
@@ -28,6 +30,9 @@ export { metaGroup, metaName };
 const segmentStepBytes = 4 << 20;
 const readMaxBytes = 256 << 10;
 const catalogueCopiesPerSegment = 3;
+/** A start replays the changes of a segment. Beside pages, these two limits keep that to about two seconds. */
+const segmentStepsMax = 8;
+const entryChangesMax = 400_000;
 
 /** Supplies the values that are needed to create `_meta`, when a node starts for the first time. */
 export interface FirstStart {
@@ -49,7 +54,7 @@ export interface Deletion {
 export interface MetaListener {
   /** Changes were committed, in this order. Also called, without events, when the latest policy may have changed. */
   changed(events: readonly CatalogueEvent[]): void;
-  /** The catalogue can't be read now, because the process is out of file handles. Call `retry` after a delay. */
+  /** The catalogue can't be read or continued now, as without file handles or space. Call `retry` after a delay. */
   delayed(retry: () => void): void;
   /** Changes to the catalogue can't be applied, and the node must exit. */
   broken(error: unknown): void;
@@ -61,6 +66,8 @@ export class MetaLog {
   readonly createdMicros: number;
   readonly #machine: MetaMachine;
   readonly #limits: Limits;
+  readonly #pageMaxBytes: number;
+  #isWritingPages = false;
   /** Admitted requests that are not committed yet. */
   readonly #pending = new Set<MetaChange>();
   /** Resolves when the latest `chooseVoters` call has finished. */
@@ -69,18 +76,28 @@ export class MetaLog {
   readonly #waiting = new Set<() => void>();
   #stop: () => void = () => {};
 
-  private constructor(replica: Replica, machine: MetaMachine, createdMicros: number, limits: Limits) {
+  private constructor(
+    replica: Replica,
+    machine: MetaMachine,
+    { createdMicros, limits, pageMaxBytes }: { createdMicros: number; limits: Limits; pageMaxBytes: number },
+  ) {
     this.#limits = limits;
+    this.#pageMaxBytes = pageMaxBytes;
     this.replica = replica;
     this.createdMicros = createdMicros;
     this.#machine = machine;
   }
 
   /**
-   * Opens `_meta`; creates it if the folder has no groups.
+   * Opens `_meta`; creates it if the folder has no groups. In a cluster, the catalogue may still lack pages. Its `end` is
+   * then 0, so the node removes nothing, and doesn't catch up before they have arrived.
    * @throws {DataFolderError} `_meta` is missing or corrupt, or was written by a newer version.
    */
-  static async open(replicas: Replicas, first: FirstStart, limits: Limits): Promise<MetaLog> {
+  static async open(
+    replicas: Replicas,
+    first: FirstStart & { readonly thresholds?: Thresholds | undefined },
+    limits: Limits,
+  ): Promise<MetaLog> {
     const machine = new MetaMachine();
     const replica =
       replicas.open({ id: metaGroup, nodes: [] }, machine) ?? (await createMeta(replicas, machine, first));
@@ -91,7 +108,10 @@ export class MetaLog {
       const corruption = replica.storage.corruption ?? replica.loadError?.why;
       if (replicas.isStandalone && corruption !== undefined) throw corruptCatalogue(corruption);
     });
-    return new MetaLog(replica, machine, base?.appendTimeMicros ?? 0, limits);
+    // rule standalone-needs-all-pages: it removes every log that its catalogue doesn't list
+    if (replicas.isStandalone && machine.lacksPages) throw corruptCatalogue(missingPages);
+    const { pageMaxBytes } = first.thresholds ?? defaultThresholds;
+    return new MetaLog(replica, machine, { createdMicros: base?.appendTimeMicros ?? 0, limits, pageMaxBytes });
   }
 
   /** The committed catalogue. */
@@ -111,8 +131,12 @@ export class MetaLog {
       changed: (events) => this.#changed(events),
       broken: (error) => listener.broken(error),
     };
-    this.#stop = this.replica.onCommit(() => this.#load());
+    const stops = [this.replica.onCommit(() => this.#load()), this.replica.onLeadership(() => this.#continuePages())];
+    this.#stop = () => {
+      for (const stop of stops) stop();
+    };
     this.#load();
+    this.#continuePages();
   }
 
   stop(): void {
@@ -204,14 +228,44 @@ export class MetaLog {
     });
   }
 
+  /** Completes the newest checkpoint, if this node leads. */
+  #continuePages(): void {
+    if (this.#isWritingPages || !this.#machine.isPaging || !this.replica.hasAllCommitted) return;
+    this.#isWritingPages = true;
+    this.#writePages().catch((error: unknown) => {
+      if (!isExpectedError(error)) return this.#listener?.broken(error);
+      this.#listener?.delayed(() => {
+        this.#isWritingPages = false;
+        this.#continuePages();
+      });
+    });
+  }
+
+  async #writePages(): Promise<void> {
+    // Even without a load this waits, so that no page is appended from within a callback of the log.
+    await this.replica.ready();
+    while (this.#listener && this.replica.isLoaded && this.replica.hasAllCommitted) {
+      // A majority has these pages, so only a forced vote can have elected this replica.
+      if (this.catalogue.lacksPages) return this.#listener.broken(corruptCatalogue(missingPages));
+      const page = this.catalogue.nextPage(this.#pageMaxBytes);
+      if (page === undefined) break;
+      await this.#append({ kind: "page", ...page });
+      this.catalogue.pageCounts.written += 1;
+    }
+    this.#isWritingPages = false;
+  }
+
   #changed(events: readonly CatalogueEvent[]): void {
     this.#listener?.changed(events);
+    this.#continuePages();
     for (const wake of [...this.#waiting]) {
       this.#waiting.delete(wake);
       wake();
     }
   }
 }
+
+const missingPages = "its only checkpoint lacks pages";
 
 export function corruptCatalogue(corruption: string): DataFolderError {
   return new DataFolderError(
@@ -237,14 +291,26 @@ class MetaMachine implements GroupMachine {
     return present(this.#state, "_meta is loaded before it is used");
   }
 
+  get lacksPages(): boolean {
+    return this.#catalogue?.lacksPages === true;
+  }
+
+  get isPaging(): boolean {
+    return this.#catalogue?.paging.latest.due !== undefined;
+  }
+
   /**
    * A joining node replays the two newest segments, so they are kept small. But each begins with the whole catalogue,
    * which should remain a small part of it.
    */
   get settings(): VersionedSettings {
     const { settings } = this.state;
-    const steps = 1 + Math.floor((catalogueCopiesPerSegment * this.catalogue.streamBytes) / segmentStepBytes);
-    const segmentMaxBytes = Math.min(steps * segmentStepBytes, settings.segmentMaxBytes);
+    const { entryBytes, streamBytes, paging } = this.catalogue;
+    const { pageBytes } = paging.latest;
+    const stepsFor = (bytes: number) => 1 + Math.floor((catalogueCopiesPerSegment * bytes) / segmentStepBytes);
+    const steps = pageBytes === 0 ? stepsFor(streamBytes) : Math.min(stepsFor(entryBytes), segmentStepsMax);
+    const isLong = pageBytes > 0 && paging.entryChanges >= entryChangesMax;
+    const segmentMaxBytes = pageBytes + (isLong ? 0 : Math.min(steps * segmentStepBytes, settings.segmentMaxBytes));
     // The replica detects a change by the object's identity.
     if (this.#settings?.segmentMaxBytes !== segmentMaxBytes) this.#settings = { ...settings, segmentMaxBytes };
     return this.#settings;
@@ -259,17 +325,14 @@ class MetaMachine implements GroupMachine {
     if (catalogue === undefined)
       throw unreadable(`its checkpoint at index ${index} has no catalogue that this version can read`);
     this.#state = { name, ...factsIn(checkpoint), producers: [] };
-    if (this.#catalogue) this.#catalogue.restore(catalogue, index + 1);
+    if (this.#catalogue && this.listener) this.#catalogue.restore(catalogue, index + 1);
     else this.#catalogue = new Catalogue(catalogue, index + 1);
   }
 
   admit(): undefined {}
 
-  apply({ kind, index, appendTimeMicros }: BatchHeader, payload: Uint8Array): void {
-    if (kind !== BatchKind.records) return;
-    const change = decodeMetaChange(payload);
-    this.catalogue.add({ change, index, micros: appendTimeMicros });
-    if (change?.kind === "policySet") this.listener?.changed([]);
+  apply(batch: BatchHeader, payload: Uint8Array): void {
+    if (this.catalogue.addBatch(batch, payload)?.kind === "policySet") this.listener?.changed([]);
   }
 
   truncate(index: number): void {
@@ -288,7 +351,7 @@ class MetaMachine implements GroupMachine {
   }
 
   snapshot(): GroupState {
-    return { ...this.state, catalogue: this.catalogue.snapshot() };
+    return { ...this.state, catalogue: this.catalogue.checkpoint() };
   }
 }
 

@@ -59,6 +59,8 @@ export interface StoredCatalogue {
   /** 16 bytes. */
   readonly clusterId: Uint8Array;
   readonly streams: readonly StoredStream[];
+  /** `streams` is empty, and the entries follow the checkpoint in pages. */
+  readonly isPaged?: boolean;
   /** Nodes that an operator added to or removed from the cluster's voters. */
   readonly chosen: ChosenVoters;
   /** The level of the standalone node that created the catalogue. It doesn't rule out a downgrade. */
@@ -83,7 +85,7 @@ export interface StoredCatalogue {
 }
 
 /** All of the catalogue but its streams. Immutable: a change creates a new object. */
-export interface CatalogueFacts extends Omit<StoredCatalogue, "streams"> {
+export interface CatalogueFacts extends Omit<StoredCatalogue, "streams" | "isPaged"> {
   readonly features: readonly GatedFeature[];
   readonly defaults: PrefixDefaults;
   readonly quotas: readonly Quota[];
@@ -91,6 +93,7 @@ export interface CatalogueFacts extends Omit<StoredCatalogue, "streams"> {
 
 export function catalogueFacts({
   streams: _,
+  isPaged: _isPaged,
   features = [],
   defaults = new Map(),
   quotas = [],
@@ -177,6 +180,7 @@ export function encodeCatalogue({
   clusterId,
   features = [],
   streams,
+  isPaged = false,
   chosen,
   policy,
   tokens,
@@ -200,6 +204,7 @@ export function encodeCatalogue({
     shortenedIndex: fromPosition(shortenedIndex),
     needs,
     creatorLevel,
+    paged: isPaged,
     uptime: uptime && toUptime(uptime),
     policy: policy && toPolicy(policy),
     tokens: [...(tokens?.values() ?? [])].map(toToken),
@@ -246,6 +251,7 @@ export function decodeCatalogue(catalogue: Catalogue): StoredCatalogue | undefin
     ...(catalogue.archiveClaimId === "" ? {} : { archiveClaimId: catalogue.archiveClaimId }),
     ...(catalogue.shortenedIndex > 0n && { shortenedIndex: toPosition(catalogue.shortenedIndex, "shortened_index") }),
     ...(catalogue.uptime && { uptime: fromUptime(catalogue.uptime) }),
+    ...(catalogue.paged && { isPaged: true }),
     chosen: chosen ? fromChosen(chosen) : noneChosen,
     streams: catalogue.branches ? decodeBranches(entries, catalogue.branches) : entries,
   };

@@ -48,7 +48,12 @@ const layers: readonly Layer[] = [
     packages: ["node:path"],
   },
   { part: "metrics", imports: [], packages: ["prom-client"] },
-  { part: "catalogue", imports: ["access", "wire", "model", "base"], packages: ["@bufbuild/protobuf"] },
+  {
+    part: "catalogue",
+    imports: ["access", "log", "wire", "model", "base"],
+    typesOf: ["host"],
+    packages: ["@bufbuild/protobuf"],
+  },
   { part: "raft", imports: ["model", "base"] },
   { part: "gossip", imports: ["model", "base"] },
   {

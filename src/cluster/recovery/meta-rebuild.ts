@@ -8,16 +8,18 @@
 import type { Logger } from "pino";
 import { present } from "../../base/assert.ts";
 import { sleep } from "../../base/sleep.ts";
+import { decodeMetaChange } from "../../catalogue/change.ts";
 import type { Clock, Timer } from "../../host/clock.ts";
 import type { DataFolder, GroupLog } from "../../log/state/types.ts";
 import { createMeta, newMetaLog } from "../../membership/meta-creation.ts";
 import type { FirstMetaBatch, MemberNet } from "../../membership/types.ts";
-import { BatchKind } from "../../model/batch.ts";
+import { BatchKind, type StoredBatch } from "../../model/batch.ts";
 import { DataFolderError } from "../../model/disk-errors.ts";
 import type { MemberList } from "../../model/member.ts";
 import { diskIdOf } from "../../placement/moved-away.ts";
 import { isMajority } from "../../raft/group.ts";
 import { nodeOf, type ReplicaId } from "../../raft/types.ts";
+import { decodeStoredCheckpoint } from "../../replica/checkpoints.ts";
 import { nameOf } from "../../replica/core-batch.ts";
 import { isCorruption } from "../../replica/replica-errors.ts";
 import { corruptCatalogue, metaGroup, metaName } from "../../stream/meta-log.ts";
@@ -67,13 +69,31 @@ async function readStartupBatches(log: GroupLog): Promise<void> {
   try {
     let newest = log.base.index;
     for await (const { kind, index } of log.controlBatches(newest)) if (kind === BatchKind.checkpoint) newest = index;
-    const belowIndex = log.durableEnd.index;
-    for (let next = newest; next < belowIndex; ) {
-      const batches = await log.read({ from: { index: next }, belowIndex, maxBytes: readBytes });
-      next = present(batches.at(-1), `batch ${next} of ${metaName} exists`).index + 1;
-    }
+    let [isPaged, isComplete] = [false, false];
+    await visitBatches(log, newest, log.durableEnd.index, (batch) => {
+      if (batch.kind === BatchKind.checkpoint) isPaged = decodeStoredCheckpoint(batch).catalogue?.isPaged === true;
+      if (!isPaged || isComplete || batch.kind !== BatchKind.records) return;
+      const change = decodeMetaChange(batch.payload);
+      isComplete = change?.kind === "page" && change.end === undefined;
+    });
+    // The node then loads an earlier checkpoint (`replica/machine-loader.ts`).
+    if (isPaged && (!isComplete || newest >= log.commit.index))
+      await visitBatches(log, log.base.index, newest, () => {});
   } catch (error) {
     if (!isCorruption(error)) throw error;
+  }
+}
+
+async function visitBatches(
+  log: GroupLog,
+  start: number,
+  end: number,
+  visit: (batch: StoredBatch) => void,
+): Promise<void> {
+  for (let next = start; next < end; ) {
+    const batches = await log.read({ from: { index: next }, belowIndex: end, maxBytes: readBytes });
+    for (const batch of batches) visit(batch);
+    next = present(batches.at(-1), `batch ${next} of ${metaName} exists`).index + 1;
   }
 }
 

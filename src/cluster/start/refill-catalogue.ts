@@ -9,22 +9,21 @@ import { concurrently } from "../../base/concurrently.ts";
 import { shellWord } from "../../base/shell-word.ts";
 import { sleep } from "../../base/sleep.ts";
 import { Catalogue } from "../../catalogue/catalogue.ts";
-import { decodeMetaChange } from "../../catalogue/change.ts";
+import { CatalogueEntries } from "../../catalogue/entries.ts";
+import { rebuiltLog } from "../../catalogue/rebuilt-log.ts";
 import { systemHash } from "../../host/hash.ts";
 import { batchBytes, readBatch } from "../../log/format/batch-reader.ts";
-import { firstCheckpoint } from "../../log/format/batch-writer.ts";
 import { type RebuiltFrom, readMembers, writeMembers } from "../../log/members-file.ts";
 import { markRepaired, repairedIn } from "../../log/repaired-marker.ts";
 import type { DataFolder, GroupLog } from "../../log/state/types.ts";
-import { BatchKind } from "../../model/batch.ts";
+import { BatchKind, type StoredBatch } from "../../model/batch.ts";
 import { skippedIndexes } from "../../model/rebuilt-index.ts";
 import { askRange } from "../../peer/copies.ts";
 import type { NodeId } from "../../raft/types.ts";
 import { decodeStoredCheckpoint } from "../../replica/checkpoints.ts";
 import { groupOf } from "../../replica/cluster-replicas.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
-import type { StoredStream } from "../../wire/catalogue.ts";
-import { encodeCheckpoint } from "../../wire/checkpoint.ts";
+import { catalogueFacts, type StoredCatalogue, type StoredStream } from "../../wire/catalogue.ts";
 import { mergeCatalogues, type ObservedCatalogue } from "../recovery/merge-catalogues.ts";
 import type { OtherNodes } from "../status/other-nodes.ts";
 import type { ClusterNodeOptions } from "./options.ts";
@@ -90,7 +89,7 @@ async function awaitObservers(member: Member, observers: readonly NodeId[]): Pro
   }
 }
 
-/** Undefined if the node hasn't opened its catalogue yet. */
+/** Undefined if the node hasn't opened its catalogue yet, or lacks pages of it. */
 async function catalogueOf({ others, clusterId }: Member, node: NodeId): Promise<ObservedCatalogue | undefined> {
   let catalogue: Catalogue | undefined;
   for (let from = 0; ; ) {
@@ -98,21 +97,37 @@ async function catalogueOf({ others, clusterId }: Member, node: NodeId): Promise
     const range = await others.ask(node, (transport) => askRange(transport, clusterId, request));
     if (range === undefined) return undefined;
     if (range.batches.length === 0 && range.baseIndex <= from)
-      return catalogue && { catalogue: catalogue.snapshot(), end: from };
+      return catalogue?.end === from ? { catalogue: catalogue.snapshot(), end: from } : undefined;
     from = Math.max(from, range.baseIndex);
     for (let bytes = range.batches; bytes.length > 0; from++) {
       const batch = readBatch(bytes, metaGroup, systemHash);
       if (batch?.index !== from) return undefined;
       bytes = bytes.subarray(batchBytes(batch));
-      if (batch.kind === BatchKind.checkpoint) {
-        const stored = decodeStoredCheckpoint(batch).catalogue;
-        catalogue = stored && new Catalogue(stored, from + 1);
-      } else if (batch.kind === BatchKind.records) {
-        catalogue?.add({ change: decodeMetaChange(batch.payload), index: from, micros: batch.appendTimeMicros });
-        catalogue?.commit(from + 1);
-      }
+      catalogue = catalogueAfter(batch, catalogue);
     }
   }
+}
+
+/** The rebuilt catalogue, whose log has no change yet. */
+async function ownCatalogue(log: GroupLog, checkpoint: StoredBatch): Promise<StoredCatalogue> {
+  const catalogue = present(catalogueAfter(checkpoint, undefined), "a checkpoint of _meta has the catalogue");
+  for (let index = checkpoint.index + 1; catalogue.lacksPages; ) {
+    const batches = await log.read({ from: { index }, belowIndex: log.durableEnd.index, maxBytes: rangeBytes });
+    index = present(batches.at(-1), "a rebuilt catalogue has all its pages").index + 1;
+    for (const batch of batches) catalogueAfter(batch, catalogue);
+  }
+  return catalogue.snapshot();
+}
+
+/** Applies a committed batch. A checkpoint that doesn't continue the catalogue begins a new one. */
+function catalogueAfter(batch: StoredBatch, catalogue: Catalogue | undefined): Catalogue | undefined {
+  if (batch.kind === BatchKind.checkpoint && catalogue?.end !== batch.index) {
+    const stored = decodeStoredCheckpoint(batch).catalogue;
+    return stored && new Catalogue(stored, batch.index + 1);
+  }
+  catalogue?.addBatch(batch, batch.payload);
+  catalogue?.commit(batch.index + 1);
+  return catalogue;
 }
 
 async function install(
@@ -123,21 +138,23 @@ async function install(
 ): Promise<void> {
   const checkpoint = await log.lastCheckpoint();
   const state = decodeStoredCheckpoint(checkpoint);
-  const own = present(state.catalogue, "a checkpoint of _meta has the catalogue");
+  const own = await ownCatalogue(log, checkpoint);
   const merged = (observed && mergeCatalogues(own, rebuilt, observed)) ?? own;
   await addBlankLogs(member, merged.streams);
   const index = Math.max(log.durableEnd.index, (observed?.end ?? 0) + skippedIndexes);
   const chosen = { ...merged.chosen, observers };
-  const catalogue = { ...merged, chosen, ...(merged.archiveId && { shortenedIndex: index }) };
+  const facts = { ...catalogueFacts(merged), chosen, ...(merged.archiveId && { shortenedIndex: index }) };
+  const entries = new CatalogueEntries();
+  for (const stream of merged.streams) entries.put(stream);
   const { baseOffset, appendTimeMicros } = checkpoint;
-  const fields = { group: metaGroup, index, baseOffset, term: log.durableEnd.term, appendTimeMicros };
-  await log.install(firstCheckpoint(fields, encodeCheckpoint({ ...state, catalogue }), systemHash));
+  const position = { index, baseOffset, term: log.durableEnd.term, appendTimeMicros };
+  await log.install(rebuiltLog({ position, state, facts, entries }, systemHash));
 }
 
 /** A log that the node created by itself could be its stream's only voter, and would lead without the records. */
 async function addBlankLogs({ options, folder }: Member, streams: readonly StoredStream[]): Promise<void> {
   const { disk } = options.host;
-  const lacking = streams.flatMap(({ id }) => (folder.log(id) ? [] : id));
+  const lacking = streams.flatMap(({ id }) => (folder.peek(id) ? [] : id));
   await markRepaired(disk, options.dataFolder, lacking);
   const marked = new Set(await repairedIn(disk, options.dataFolder));
   const add = async (stream: StoredStream) => {

@@ -1,3 +1,4 @@
+import { present } from "../../base/assert.ts";
 import { readU16, readU32, readU64, sameBytes } from "../../base/bytes.ts";
 import type { Hash } from "../../host/hash.ts";
 import { type BatchHeader, BatchKind, type ProducerPosition, type StoredBatch } from "../../model/batch.ts";
@@ -107,6 +108,17 @@ function unknownValueIn(bytes: Uint8Array): string | undefined {
 export function readBatch(bytes: Uint8Array, group: number, hash: Hash): StoredBatch | undefined {
   const header = readHeader(bytes, group, hash);
   return header && withPayload(bytes, header, hash);
+}
+
+/** Whole batches, as in a segment, that this process has made or verified. */
+export function readBatches(bytes: Uint8Array, group: number, hash: Hash): StoredBatch[] {
+  const batches: StoredBatch[] = [];
+  for (let at = 0; at < bytes.length; ) {
+    const batch = present(readBatch(bytes.subarray(at), group, hash), `the batch at byte ${at} is invalid`);
+    batches.push(batch);
+    at += batchBytes(batch);
+  }
+  return batches;
 }
 
 /** Adds the payload to a header from the start of `bytes`; `undefined` if the payload is incomplete or corrupt. */

@@ -339,7 +339,7 @@ export interface GroupLog {
    * only in the journal.
    */
   truncatePrefix(checkpointIndex: number): Promise<void>;
-  /** Replaces the log with one that begins with this committed checkpoint, a whole stored batch. */
+  /** Replaces the log with committed batches, as in a segment: a checkpoint, and any that follow it. */
   install(checkpoint: Uint8Array): Promise<void>;
   /**
    * Position of the first batch below `belowIndex` that was appended at or after `micros`; the commit position if there

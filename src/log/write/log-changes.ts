@@ -11,7 +11,7 @@ import type { Disk } from "../../host/disk.ts";
 import { BatchKind } from "../../model/batch.ts";
 import { DiskError, NoSpaceError } from "../../model/disk-errors.ts";
 import { createFile } from "../disk/files.ts";
-import { readBatch } from "../format/batch-reader.ts";
+import { readBatches } from "../format/batch-reader.ts";
 import { baseBody, logBody, RecordKind, recordHeader, segmentName } from "../format/format.ts";
 import { positionAfter } from "../format/stored-batch.ts";
 import type { LogReader } from "../read/log-reader.ts";
@@ -155,11 +155,12 @@ export async function truncatePrefix(log: ChangedLog, checkpointIndex: number): 
 export async function installLog(log: ChangedLog, checkpoint: Uint8Array): Promise<void> {
   const { state, segments, context } = log;
   const { disk, hash, groupsFolder, folderSyncs, counters } = context;
-  const batch = readBatch(checkpoint, state.group, hash);
+  const batches = readBatches(checkpoint, state.group, hash);
+  const [batch] = batches;
   assert(batch?.kind === BatchKind.checkpoint, `the batch to install is not a checkpoint of group ${state.group}`);
   const logNumber = state.logNumber + 1;
   const folder = `${groupsFolder}/${state.group}/${logNumber}`;
-  const end = positionAfter(batch);
+  const end = positionAfter(batches.at(-1) ?? batch);
   const base = { index: batch.index, offset: batch.baseOffset };
   const position: SegmentPosition = { end, segment: batch.index, position: checkpoint.length, commitIndex: end.index };
   const oldFolder = segments.folder;

@@ -138,6 +138,7 @@ async function checkLogs(
   };
   // The catalogue comes first, because it has the names of the streams.
   const logs = meta ? [await checkLog(meta, context)] : [];
+  names.endCatalogue();
   const waiting = others.filter(({ group }) => options.wants?.(group, names) ?? true);
   await options.sized?.(journal.bytes + segmentBytes(places, waiting));
   progress?.(journal.bytes);

@@ -1,10 +1,19 @@
-import { applyChange, decodeMetaChange, kindOf, salvagedEntry, salvagedFacts } from "../../catalogue/change.ts";
+import {
+  applyChange,
+  decodeMetaChange,
+  kindOf,
+  type MetaChange,
+  salvagedEntry,
+  salvagedFacts,
+} from "../../catalogue/change.ts";
 import type { Entries } from "../../catalogue/change-kind.ts";
+import { CatalogueEntries } from "../../catalogue/entries.ts";
 import { BatchKind, closeReasonOf, type StoredBatch } from "../../model/batch.ts";
 import { lifetimeOf } from "../../model/lifetime.ts";
 import { metaGroup } from "../../model/stream-name.ts";
 import { settingsInUse, type VersionedSettings } from "../../model/stream-settings.ts";
 import { type CatalogueFacts, catalogueFacts, noneChosen, type StoredStream } from "../../wire/catalogue.ts";
+import { type CataloguePage, firstPosition, type PagePosition, startsAt } from "../../wire/catalogue-page.ts";
 import { checkpointPrefixBytes, decodeCheckpoint, decodeVoters, type StoredReplica } from "../../wire/checkpoint.ts";
 import {
   archiveFeature,
@@ -22,21 +31,41 @@ export { metaGroup };
 /** Defaults for the fields that only the catalogue stores. Used for a stream that is known only from its own log. */
 const catalogueOnly = { nodes: [], isDeleting: false } as const;
 
+interface SeenChange {
+  readonly change: MetaChange;
+  readonly index: number;
+  readonly micros: number;
+}
+
+/** A checkpoint whose pages are being read. */
+interface Paged {
+  /** The start of the next page. Undefined after a gap. */
+  due: PagePosition | undefined;
+  /** The changes since the checkpoint. They apply to entries whose page may still follow. */
+  readonly changes: SeenChange[];
+}
+
 /** Collects the streams of a folder from the batches that it visits. */
 export class StreamsSeen {
   /** The entries that a node has after the intact prefix of the catalogue's log. */
-  readonly catalogue = new Map<number, StoredStream>();
+  catalogue = new CatalogueEntries();
+  /** `catalogue` is incomplete, so a stream that it doesn't list may still exist. */
+  lacksPages = false;
   /**
-   * All streams found so far: in their own checkpoints, or in any valid batch of the catalogue's log, even after a gap.
+   * The streams that `catalogue` lacks, or that have changed since: from their own checkpoints, or from any valid batch
+   * of the catalogue's log, even after a gap.
    */
-  readonly #seen = new Map<number, StoredStream>();
-  /** For each name, the id that `catalogue` last listed under it. */
-  readonly #lastIdOf = new Map<string, number>();
+  readonly #others = new CatalogueEntries();
+  /** The index after the last batch of the catalogue's log, unless that followed a gap. */
+  #connectedEnd: number | undefined;
+  /** The index of the newest checkpoint of that log. */
+  #checkpointIndex = -1;
+  #paged: Paged | undefined;
   /** Streams whose deletion was seen. Ids are never reused. */
   readonly deleted = new Set<number>();
   /** For each stream, the index of its last change after a gap in the catalogue. Id 0 stands for the defaults and quotas. */
   readonly laterChanges = new Map<number, number>();
-  /** The index after the catalogue's last valid change, except for reports of its uptime. */
+  /** The index after the catalogue's last valid change, except for pages and reports of its uptime. */
   changedEnd = 0;
   /** Streams whose close is in the intact prefix of their log. */
   readonly closed = new Set<number>();
@@ -71,7 +100,7 @@ export class StreamsSeen {
   }
 
   /**
-   * The batches of each stream must be visited in order.
+   * The batches of each stream must be visited in order. `endCatalogue` must follow those of the catalogue.
    * @param isConnected All earlier batches of the log are intact.
    */
   visit(batch: StoredBatch, isConnected: boolean): void {
@@ -81,12 +110,21 @@ export class StreamsSeen {
       if (isConnected && batch.recordCount === 0 && batch.group !== metaGroup) this.#factsOf(batch.group).visit(batch);
       if (batch.kind === BatchKind.checkpoint) this.#checkpoint(batch, isConnected);
       else if (batch.group !== metaGroup) return;
-      else if (batch.kind === BatchKind.records) this.#change(batch, isConnected);
+      else if (batch.kind === BatchKind.records) this.#record(batch, isConnected);
       else if (batch.kind === BatchKind.voters) this.voters = decodeVoters(batch.payload);
     } catch {
       // This version can't decode the batch, so no stream can be learned from it. The batch's bytes are checked
       // elsewhere.
+    } finally {
+      if (batch.group === metaGroup) this.#connectedEnd = isConnected ? batch.index + 1 : undefined;
     }
+  }
+
+  /** Applies the changes that have waited for pages. */
+  endCatalogue(isConnected = false): void {
+    const changes = this.#paged?.changes ?? [];
+    this.#paged = undefined;
+    for (const change of changes) this.#change(change, isConnected);
   }
 
   /** Notes the features that a batch's header shows. */
@@ -99,13 +137,17 @@ export class StreamsSeen {
 
   /** A stream's entry in a rebuilt catalogue. Undefined if no batch so far mentions it. */
   stream(group: number): StoredStream | undefined {
-    const stream = this.#seen.get(group);
+    const stream = this.#latest(group);
     return stream && salvagedEntry(stream);
   }
 
   /** The name of a stream. */
   of(group: number): string | undefined {
-    return this.#seen.get(group)?.creation.name;
+    return this.#others.nameOf(group) ?? this.catalogue.nameOf(group);
+  }
+
+  #latest(group: number): StoredStream | undefined {
+    return this.#others.get(group) ?? this.catalogue.get(group);
   }
 
   #factsOf(group: number): FactsSeen {
@@ -124,13 +166,13 @@ export class StreamsSeen {
     if (state.snapshot !== undefined) needed.push(snapshotsFeature);
     for (const feature of [...needed, ...(catalogue?.features ?? [])]) this.features.add(feature);
     if (isConnected && state.closeReason) this.closed.add(group);
-    if (!this.#seen.has(group) && name !== "") {
+    if (!this.#others.has(group) && !this.catalogue.has(group) && name !== "") {
       // A creation record holds the checkpoint of batch 0. Batch 0 has no predecessor, so the checkpoint's prefix (the
       // term and digest of the previous batch) must be zeros.
-      const checkpoint = batch.payload.slice();
+      const checkpoint = batch.payload.slice(0, group === metaGroup ? checkpointPrefixBytes : undefined);
       checkpoint.fill(0, 0, checkpointPrefixBytes);
       const lifetime = lifetimeOf(settings);
-      this.#seen.set(group, {
+      this.#others.put({
         ...catalogueOnly,
         ...(lifetime && { lifetime }),
         id: group,
@@ -140,27 +182,66 @@ export class StreamsSeen {
     }
     if (group === metaGroup) this.voters = voters;
     if (group !== metaGroup || catalogue === undefined) return;
+    this.endCatalogue();
     this.facts = catalogueFacts(catalogue);
     this.settings = settings;
-    if (isConnected) this.catalogue.clear();
-    else this.laterChanges.set(metaGroup, batch.index);
+    this.#checkpointIndex = batch.index;
+    // The pages would repeat the entries.
+    if (catalogue.isPaged && isConnected && this.#connectedEnd === batch.index && !this.lacksPages) return;
+    if (isConnected) {
+      for (const stream of this.catalogue.values()) if (!this.#others.has(stream.id)) this.#others.put(stream);
+      this.catalogue = new CatalogueEntries();
+      // rule tools-need-all-pages: a repair or a restore would take the streams of a missing page for deleted
+      this.lacksPages = catalogue.isPaged === true;
+    } else this.laterChanges.set(metaGroup, batch.index);
     for (const stream of catalogue.streams) this.#note(stream, batch.index, isConnected);
+    if (catalogue.isPaged) this.#paged = { due: isConnected ? firstPosition(batch.index) : undefined, changes: [] };
   }
 
-  #change(batch: StoredBatch, isConnected: boolean): void {
-    const change = decodeMetaChange(batch.payload);
+  #record({ index, payload, appendTimeMicros: micros }: StoredBatch, isConnected: boolean): void {
+    const change = decodeMetaChange(payload);
     if (change === undefined) return;
-    const { index, appendTimeMicros: micros } = batch;
+    if (this.#paged && !isConnected) this.#paged.due = undefined;
+    if (change.kind === "page") this.#page(change);
+    else if (this.#paged) this.#paged.changes.push({ change, index, micros });
+    else this.#change({ change, index, micros }, isConnected);
+  }
+
+  #page(page: CataloguePage): void {
+    const { checkpointIndex } = page.start;
+    if (checkpointIndex > this.#checkpointIndex) {
+      // The checkpoint is lost.
+      this.endCatalogue();
+      this.#checkpointIndex = checkpointIndex;
+      this.#paged = { due: undefined, changes: [] };
+      this.features.add("many_streams").add("packed_streams");
+    }
+    const paged = this.#paged;
+    const isConnected = paged?.due !== undefined;
+    if (!paged || checkpointIndex < this.#checkpointIndex || (isConnected && !startsAt(page, paged.due))) return;
+    const { streams, nameOrder } = page.contents();
+    for (const stream of streams)
+      if ((this.laterChanges.get(stream.id) ?? 0) < checkpointIndex) this.#note(stream, checkpointIndex, isConnected);
+    if (isConnected) {
+      this.catalogue.nameOrder.push(nameOrder);
+      paged.due = page.end;
+      if (page.end === undefined) this.lacksPages = false;
+    }
+    if (page.end === undefined) this.endCatalogue(isConnected);
+  }
+
+  #change({ change, index, micros }: SeenChange, isConnected: boolean): void {
     if (change.kind !== "served") this.changedEnd = index + 1;
     const entries: Entries = {
-      get: (id) => (isConnected ? this.catalogue : this.#seen).get(id),
+      get: (id) => (isConnected ? this.catalogue.get(id) : this.#latest(id)),
       // After a gap, the deletion of the name's earlier stream may be lost.
-      hasName: (name) => isConnected && this.catalogue.has(this.#lastIdOf.get(name) ?? -1),
+      hasName: (name) => isConnected && this.catalogue.names.idOf(name) !== undefined,
       put: (stream) => this.#note(stream, index, isConnected),
       remove: (id) => {
         this.deleted.add(id);
-        if (isConnected) this.catalogue.delete(id);
-        else this.laterChanges.set(id, index);
+        const removed = isConnected ? this.catalogue.remove(id) : undefined;
+        if (removed) this.#others.put(removed);
+        if (!isConnected) this.laterChanges.set(id, index);
       },
     };
     const { facts } = this;
@@ -174,10 +255,12 @@ export class StreamsSeen {
   }
 
   #note(stream: StoredStream, index: number, isConnected: boolean): void {
-    const { id, creation } = stream;
-    this.#seen.set(id, stream);
-    if (isConnected) this.#lastIdOf.set(creation.name, id);
-    if (isConnected) this.catalogue.set(id, stream);
-    else this.laterChanges.set(id, index);
+    if (isConnected) {
+      this.catalogue.put(stream);
+      this.#others.remove(stream.id);
+    } else {
+      this.#others.put(stream);
+      this.laterChanges.set(stream.id, index);
+    }
   }
 }

@@ -16,6 +16,7 @@ import { createMeta, newMetaLog } from "../../membership/meta-creation.ts";
 import { TailraceError } from "../../model/errors.ts";
 import { defaultLimits } from "../../model/limits.ts";
 import type { Member } from "../../model/member.ts";
+import { defaultThresholds, type Thresholds } from "../../model/thresholds.ts";
 import { loadsOf } from "../../placement/place.ts";
 import { Placer } from "../../placement/placer.ts";
 import { Reconciler } from "../../placement/reconciler.ts";
@@ -52,6 +53,8 @@ export interface CatalogueWorld {
   readonly trace: (line: string) => void;
   readonly retentionIntervalMs: number;
   readonly log?: LogOptions | undefined;
+  readonly raft?: Partial<typeof lanSettings> | undefined;
+  readonly thresholds?: Partial<Thresholds> | undefined;
   /** Undefined if the nodes have no archive. */
   readonly archive: (ArchiveSettings & { readonly store: SimStore }) | undefined;
   /** Fails the run. */
@@ -196,7 +199,7 @@ export class CatalogueNode {
       folder,
       clock,
       hash,
-      settings: lanSettings,
+      settings: { ...lanSettings, ...this.#world.raft },
       net: network.netOf(() => peer),
       random: () => random.fraction(),
       broken,
@@ -254,6 +257,7 @@ export class CatalogueNode {
       clock,
       broken,
       limits: defaultLimits,
+      thresholds: { ...defaultThresholds, ...this.#world.thresholds },
       defaults: builtInSettings,
       time,
       useFeature: async (feature): Promise<void> => {

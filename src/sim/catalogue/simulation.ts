@@ -2,15 +2,16 @@ import { withoutParts } from "../runner/shrink.ts";
 import type { Simulation } from "../runner/simulation.ts";
 import { archiveEvents, runArchive } from "./archive.ts";
 import { lifecycleEvents, runLifecycle } from "./lifecycle.ts";
+import { runPages } from "./pages.ts";
 import { events, runCatalogue } from "./run.ts";
 import type { Episodes } from "./world.ts";
 
 /** The catalogue of a cluster, and the logs that nodes create and remove for it. */
-export const catalogueSimulation: Simulation<Episodes, never> = {
+export const catalogueSimulation: Simulation<Episodes, "pages"> = {
   name: "catalogue",
-  profiles: [],
+  profiles: ["pages"],
   hasNodes: true,
-  run: runCatalogue,
+  run: (seed, { profile, ...options }) => (profile === "pages" ? runPages : runCatalogue)(seed, options),
   shorter: withoutParts,
   scriptText: (episodes) => `episodes=${episodes.join(",")}`,
   readScript: (text) => {
@@ -24,6 +25,7 @@ export const catalogueSimulation: Simulation<Episodes, never> = {
 export const lifecycleSimulation: Simulation<Episodes, never> = {
   ...catalogueSimulation,
   name: "lifecycle",
+  profiles: [],
   run: runLifecycle,
   expectedEvents: Object.values(lifecycleEvents),
 };
@@ -32,6 +34,7 @@ export const lifecycleSimulation: Simulation<Episodes, never> = {
 export const archiveSimulation: Simulation<Episodes, never> = {
   ...catalogueSimulation,
   name: "archive",
+  profiles: [],
   run: runArchive,
   expectedEvents: Object.values(archiveEvents),
 };

@@ -17,7 +17,7 @@ import { type ArchiveSettings, CatalogueNode, type CatalogueWorld } from "./node
 /** The numbers of the episodes to run. The seed and the number determine an episode. */
 export type Episodes = readonly number[];
 
-export interface Scenario extends Pick<CatalogueWorld, "retentionIntervalMs" | "log"> {
+export interface Scenario extends Pick<CatalogueWorld, "retentionIntervalMs" | "log" | "raft" | "thresholds"> {
   readonly archive?: ArchiveSettings;
   network(random: SimRandom): Pick<NetworkPlan, "lost" | "doubled" | "late"> & Partial<NetworkPlan>;
   founder(nodeCount: number, random: SimRandom): CatalogueWorld["found"];
@@ -74,6 +74,8 @@ export async function runWorld(
     found: scenario.founder(nodeCount, random),
     retentionIntervalMs: scenario.retentionIntervalMs,
     log: scenario.log,
+    raft: scenario.raft,
+    thresholds: scenario.thresholds,
     archive: scenario.archive && { ...scenario.archive, store: new SimStore({ timeline, tally }, random.fork()) },
     trace: timedTrace ?? (() => {}),
   };

@@ -1,5 +1,6 @@
 import type { Mutants } from "./runner.ts";
 
+const paged = "test/offline/paged-catalogue.test.ts";
 const cameBack = /an append to the deleted stream/;
 
 /** Mutants of the creation and deletion of logs in a cluster. Each breaks one rule. */
@@ -78,6 +79,62 @@ export const catalogue: Mutants = {
       rule: "compact-needs-the-gate",
       instead: "const isCompact = true;",
       fails: "src/catalogue/entries.test.ts > is compact only once",
+    },
+    {
+      broken: "checkpoints have pages before the gate is set",
+      rule: "pages-need-the-gate",
+      instead: "return true;",
+      fails: "src/catalogue/paging.test.ts > a checkpoint has its entries until",
+    },
+    {
+      broken: "pages have the entries as they are now",
+      rule: "pages-as-of-checkpoint",
+      instead: "",
+      fails: "src/catalogue/paging.test.ts > loading a checkpoint's pages",
+      runs: { seeds: 10, profile: "pages", says: /catalogues differ/ },
+    },
+    {
+      broken: "pages are written before their checkpoint is committed",
+      rule: "pages-await-commit",
+      instead: "",
+      fails: "src/catalogue/paging.test.ts > a page waits until",
+    },
+    {
+      broken: "a catalogue that lacks pages counts as complete",
+      rule: "end-awaits-pages",
+      instead: "",
+      fails: "src/catalogue/paging.test.ts > a catalogue keeps its end",
+      runs: { seeds: 10, profile: "pages", says: /for deleted|catalogues differ/ },
+    },
+    {
+      broken: "_meta rolls between two pages",
+      rule: "no-roll-before-last-page",
+      instead: "const settings = mayRoll ? this.#machine.settings : undefined;",
+      fails: `${paged} > no segment begins`,
+    },
+    {
+      broken: "a start loads a checkpoint that lacks pages",
+      rule: "load-complete-checkpoint",
+      instead: "return false;",
+      fails: `${paged} > a start between two pages`,
+    },
+    {
+      broken: "a standalone node starts without all pages",
+      rule: "standalone-needs-all-pages",
+      instead: "",
+      fails: `${paged} > a standalone node refuses`,
+    },
+    {
+      broken: "a repair takes the streams of missing pages for deleted",
+      rule: "tools-need-all-pages",
+      instead: "",
+      fails: "src/offline/check/streams-seen.test.ts > a checkpoint is incomplete",
+    },
+    {
+      broken: "a rebuilt catalogue replaces the old one before its pages are written",
+      rule: "rebuilt-catalogue-has-its-pages",
+      instead: "return checkpoint;",
+      fails: "src/offline/check/streams-seen.test.ts > a checkpoint is incomplete",
     },
     {
       broken: "a replication factor changes without a mark",

@@ -19,7 +19,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file tailrace/storage/v1/storage.proto.
  */
 export const file_tailrace_storage_v1_storage: GenFile = /*@__PURE__*/
-  fileDesc("CiF0YWlscmFjZS9zdG9yYWdlL3YxL3N0b3JhZ2UucHJvdG8SE3RhaWxyYWNlLnN0b3JhZ2UudjEiOQoHUmVwbGljYRIPCgdkaXNrX2lkGAEgASgMEgwKBGxpZmUYAiABKA0SDwoHbm9kZV9pZBgDIAEoCSKEAwoIU2V0dGluZ3MSDwoHdmVyc2lvbhgBIAEoBBIZChFzZWdtZW50X21heF9ieXRlcxgCIAEoBBIZChFzZWdtZW50X21heF9hZ2VfcxgDIAEoBBIXCg9yZXRlbnRpb25fYnl0ZXMYBCABKAQSFwoPcmV0ZW50aW9uX2FnZV9zGAUgASgEEhgKEHJlY29yZF9tYXhfYnl0ZXMYBiABKAQSFwoPYmF0Y2hfbWF4X2J5dGVzGAcgASgEEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgIIAEoBBIUCgxjb250ZW50X3R5cGUYCSABKAkSLgoKZXhwaXJlc19hdBgKIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASEgoKaWRsZV90dGxfcxgLIAEoBBIdChVsb2NhbF9yZXRlbnRpb25fYnl0ZXMYDCABKAQSHQoVbG9jYWxfcmV0ZW50aW9uX2FnZV9zGA0gASgEEhgKEHdyaXRlcl90aW1lb3V0X3MYDiABKAQiwwUKCkNoZWNrcG9pbnQSDAoEbmFtZRgBIAEoCRIsCgZ2b3RlcnMYAiADKAsyHC50YWlscmFjZS5zdG9yYWdlLnYxLlJlcGxpY2ESLwoIc2V0dGluZ3MYAyABKAsyHS50YWlscmFjZS5zdG9yYWdlLnYxLlNldHRpbmdzEhEKCWxvZ19zdGFydBgEIAEoBBIzCgt0ZXJtX3N0YXJ0cxgFIAMoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuVGVybVN0YXJ0EjUKCXByb2R1Y2VycxgGIAMoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuUHJvZHVjZXJTdGF0ZRINCgVmZW5jZRgHIAEoDBIxCgljYXRhbG9ndWUYCCABKAsyHi50YWlscmFjZS5zdG9yYWdlLnYxLkNhdGFsb2d1ZRI6ChJleHRlbmRlZF9jYXRhbG9ndWUYCSABKAsyHi50YWlscmFjZS5zdG9yYWdlLnYxLkNhdGFsb2d1ZRIOCgZjbG9zZWQYCiABKAgSFwoPd3JpdGVyX3NlcXVlbmNlGAsgASgMEj8KE2Rpc3BsYWNlZF9wcm9kdWNlcnMYDCADKAsyIi50YWlscmFjZS5zdG9yYWdlLnYxLlByb2R1Y2VyU3RhdGUSMQoHYXJjaGl2ZRgNIAEoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuQXJjaGl2ZUxpc3QSMwoMY2xvc2VfcmVhc29uGA4gASgOMhgudGFpbHJhY2UudjEuQ2xvc2VSZWFzb25IAIgBARI2CghzbmFwc2hvdBgPIAEoCzIkLnRhaWxyYWNlLnN0b3JhZ2UudjEuU25hcHNob3RQb2ludGVyEjAKB2V2aWN0ZWQYECABKAsyHy50YWlscmFjZS5zdG9yYWdlLnYxLkV2aWN0ZWRFbmRCDwoNX2Nsb3NlX3JlYXNvbiJNCghTbmFwc2hvdBIOCgZvZmZzZXQYASABKAQSFAoMY29udGVudF90eXBlGAIgASgJEgwKBGhhc2gYAyABKAwSDQoFdmFsdWUYBCABKAwimQEKD1NuYXBzaG90UG9pbnRlchIOCgZvZmZzZXQYASABKAQSFAoMY29udGVudF90eXBlGAIgASgJEgwKBGhhc2gYAyABKAwSEgoKc2l6ZV9ieXRlcxgEIAEoBBINCgVpbmRleBgFIAEoBBIWCg5hcHBlbmRfdGltZV91cxgGIAEoBBIXCg9wcmV2aW91c19vZmZzZXQYByABKAQigAEKC0FyY2hpdmVMaXN0Eg8KB3ZlcnNpb24YASABKAQSLgoEcm9vdBgCIAEoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuQXJjaGl2ZVBhZ2USMAoFZmlyc3QYAyABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLkFyY2hpdmVGaXJzdCJ2CgtBcmNoaXZlUGFnZRIzCgVzdGFydBgBIAEoCzIkLnRhaWxyYWNlLnN0b3JhZ2UudjEuQXJjaGl2ZVBvc2l0aW9uEjIKB2VudHJpZXMYAiADKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLkFyY2hpdmVFbnRyeSJeCgxBcmNoaXZlRW50cnkSMQoDZW5kGAEgASgLMiQudGFpbHJhY2Uuc3RvcmFnZS52MS5BcmNoaXZlUG9zaXRpb24SDQoFbGV2ZWwYAiABKA0SDAoEaGFzaBgDIAEoDCKeAQoMQXJjaGl2ZUZpcnN0EjMKBXN0YXJ0GAEgASgLMiQudGFpbHJhY2Uuc3RvcmFnZS52MS5BcmNoaXZlUG9zaXRpb24SMQoDZW5kGAIgASgLMiQudGFpbHJhY2Uuc3RvcmFnZS52MS5BcmNoaXZlUG9zaXRpb24SDgoGb2Zmc2V0GAMgASgEEhYKDmFwcGVuZF90aW1lX3VzGAQgASgEInUKD0FyY2hpdmVQb3NpdGlvbhINCgVpbmRleBgBIAEoBBIOCgZvZmZzZXQYAiABKAQSDAoEdGVybRgDIAEoBBIOCgZkaWdlc3QYBCABKAwSFgoOYXBwZW5kX3RpbWVfdXMYBSABKAQSDQoFYnl0ZXMYBiABKAQiKAoJVGVybVN0YXJ0EgwKBHRlcm0YASABKAQSDQoFaW5kZXgYAiABKAQinwEKDVByb2R1Y2VyU3RhdGUSCgoCaWQYASABKAwSDQoFZXBvY2gYAiABKA0SEAoIc2VxdWVuY2UYAyABKAQSDQoFaW5kZXgYBCABKAQSFAoMc3RhcnRfb2Zmc2V0GAUgASgEEhQKDHJlY29yZF9jb3VudBgGIAEoDRIWCg5hcHBlbmRfdGltZV91cxgHIAEoBBIOCgZkaWdlc3QYCCABKAwizwQKCUNhdGFsb2d1ZRISCgpjbHVzdGVyX2lkGAEgASgMEjEKB3N0cmVhbXMYAiADKAsyIC50YWlscmFjZS5zdG9yYWdlLnYxLlN0cmVhbUVudHJ5EjEKBmNob3NlbhgDIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVm90ZXJzQ2hvc2VuEjEKBnBvbGljeRgEIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuQWNjZXNzUG9saWN5Eg0KBW5lZWRzGAUgAygJEjAKBnRva2VucxgGIAMoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuQWNjZXNzVG9rZW4SLQoIZGVmYXVsdHMYByADKAsyGy50YWlscmFjZS52MS5QcmVmaXhEZWZhdWx0cxI8Cg9jb21wYWN0X3N0cmVhbXMYCCABKAsyIy50YWlscmFjZS5zdG9yYWdlLnYxLkNvbXBhY3RTdHJlYW1zEhIKCmFyY2hpdmVfaWQYCSABKAwSFQoNY3JlYXRvcl9sZXZlbBgKIAEoCRIYChBhcmNoaXZlX2NsYWltX2lkGAsgASgJEhcKD3Nob3J0ZW5lZF9pbmRleBgMIAEoBBIiCgZxdW90YXMYDSADKAsyEi50YWlscmFjZS52MS5RdW90YRI4CghicmFuY2hlcxgOIAEoCzImLnRhaWxyYWNlLnN0b3JhZ2UudjEuQ2F0YWxvZ3VlQnJhbmNoZXMSKwoGdXB0aW1lGA8gASgLMhsudGFpbHJhY2Uuc3RvcmFnZS52MS5VcHRpbWUiRgoGVXB0aW1lEg4KBmVuZF91cxgBIAEoBBIsCgdvdXRhZ2VzGAIgAygLMhsudGFpbHJhY2Uuc3RvcmFnZS52MS5PdXRhZ2UiTQoGT3V0YWdlEhAKCHN0YXJ0X3VzGAEgASgEEg4KBmVuZF91cxgCIAEoBBIPCgdsb3N0X3VzGAMgASgEEhAKCG5vZGVfaWRzGAQgAygJInMKBlNlcnZlZBIuCgVzcGFucxgBIAMoCzIfLnRhaWxyYWNlLnN0b3JhZ2UudjEuU2VydmVkU3BhbhIOCgZub3dfdXMYAiABKAQSKQoEbGF0ZRgDIAEoCzIbLnRhaWxyYWNlLnN0b3JhZ2UudjEuT3V0YWdlIkUKClNlcnZlZFNwYW4SEAoIc3RhcnRfdXMYASABKAQSDgoGZW5kX3VzGAIgASgEEhUKDWRvd25fbm9kZV9pZHMYAyADKAkiVgoRQ2F0YWxvZ3VlQnJhbmNoZXMSEAoIYnJhbmNoZWQYASABKAwSDgoGcGF1c2VkGAIgASgMEhAKCHRpbWVzX3VzGAMgAygEEg0KBWxpc3RzGAQgASgMIi8KD1N0cmVhbXNCcmFuY2hlZBILCgNpZHMYASADKAQSDwoHb2Zmc2V0cxgCIAMoBCIfChBSZXRlbnRpb25SZXN1bWVkEgsKA2lkcxgBIAMoBCJQCg5Db21wYWN0U3RyZWFtcxIOCgZ2b3RlcnMYASADKAwSDgoGc3RhdGVzGAIgAygMEg0KBW5vZGVzGAMgAygJEg8KB2VudHJpZXMYBCABKAwirwEKC0FjY2Vzc1Rva2VuEgoKAmlkGAEgASgJEhMKC3NlY3JldF9oYXNoGAIgASgMEhIKCm9wZXJhdGlvbnMYAyADKAkSDwoHc3RyZWFtcxgEIAMoCRIyCgdjcmVhdG9yGAUgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5Ub2tlbkNyZWF0b3ISEgoKY3JlYXRlZF91cxgGIAEoBBISCgpleHBpcmVzX3VzGAcgASgEIssBCgxUb2tlbkNyZWF0b3ISDAoEbmFtZRgBIAEoCRINCgVyb2xlcxgCIAMoCRIVCg1hZG1pbmlzdHJhdG9yGAMgASgIEhUKDXNlcmlhbF9udW1iZXIYBCABKAkSDwoHc2lnbmVycxgFIAMoCRIuCgVzY29wZRgGIAEoCzIfLnRhaWxyYWNlLnN0b3JhZ2UudjEuVG9rZW5TY29wZRIvCgZjbGFpbXMYByADKAsyHy50YWlscmFjZS5zdG9yYWdlLnYxLlRva2VuQ2xhaW0iQwoKVG9rZW5TY29wZRI1CgdlbnRyaWVzGAEgAygLMiQudGFpbHJhY2Uuc3RvcmFnZS52MS5Ub2tlblNjb3BlRW50cnkiNgoPVG9rZW5TY29wZUVudHJ5EhIKCm9wZXJhdGlvbnMYASADKAkSDwoHc3RyZWFtcxgCIAMoCSIuCgpUb2tlbkNsYWltEgwKBG5hbWUYASABKAkSEgoKdmFsdWVfanNvbhgCIAEoCSItCgxBY2Nlc3NQb2xpY3kSDwoHdmVyc2lvbhgBIAEoBBIMCgR0ZXh0GAIgASgJIpUCCgtTdHJlYW1FbnRyeRIKCgJpZBgBIAEoBBISCgpjcmVhdGVkX3VzGAIgASgEEjQKCGNyZWF0aW9uGAMgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1DcmVhdGVkEhAKCG5vZGVfaWRzGAQgAygJEhAKCGRlbGV0aW5nGAUgASgIEjIKCnNvbGVfdm90ZXIYBiABKAsyHi50YWlscmFjZS5zdG9yYWdlLnYxLlNvbGVWb3RlchIvCghsaWZldGltZRgHIAEoCzIdLnRhaWxyYWNlLnN0b3JhZ2UudjEuTGlmZXRpbWUSJwoEZm9yaxgIIAEoCzIZLnRhaWxyYWNlLnN0b3JhZ2UudjEuRm9yayKMAQoERm9yaxIRCglhbmNlc3RvcnMYASADKAkSEQoJc291cmNlX2lkGAIgASgEEhQKDHN0YXJ0X29mZnNldBgDIAEoBBISCgplbmRfb2Zmc2V0GAQgASgEEhUKDXBhcnRpYWxfYnl0ZXMYBSABKA0SDgoGYXRfZW5kGAYgASgIEg0KBWRyYWZ0GAcgASgIIloKCExpZmV0aW1lEhUKDWV4cGlyZXNfYXRfdXMYASABKAQSEgoKaWRsZV90dGxfcxgCIAEoBBISCgpyZW5ld2VkX3VzGAMgASgEEg8KB2V4cGlyZWQYBCABKAgiPwoJU29sZVZvdGVyEg8KB3JlcGxpY2EYASABKAkSEQoJZW5kX2luZGV4GAIgASgEEg4KBm51bWJlchgDIAEoBCI8CgxMZWFkZXJDaGFuZ2USLAoGbGVhZGVyGAEgASgLMhwudGFpbHJhY2Uuc3RvcmFnZS52MS5SZXBsaWNhIjYKBlZvdGVycxIsCgZ2b3RlcnMYASADKAsyHC50YWlscmFjZS5zdG9yYWdlLnYxLlJlcGxpY2EiXwoEVHJpbRIRCglsb2dfc3RhcnQYASABKAQSEgoKYmFzZV9pbmRleBgCIAEoBBIwCgdldmljdGVkGAMgASgLMh8udGFpbHJhY2Uuc3RvcmFnZS52MS5FdmljdGVkRW5kIiwKCkV2aWN0ZWRFbmQSDgoGb2Zmc2V0GAEgASgEEg4KBmRpZ2VzdBgCIAEoDCIWCgVGZW5jZRINCgV0b2tlbhgBIAEoDCKNCAoKTWV0YUNoYW5nZRI8Cg5zdHJlYW1fY3JlYXRlZBgBIAEoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtQ3JlYXRlZEgAEjwKDnN0cmVhbV9kZWxldGVkGAIgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1EZWxldGVkSAASPgoPc3RyZWFtX2RlbGV0aW5nGAMgASgLMiMudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1EZWxldGluZ0gAEjwKDnN0cmVhbXNfcGxhY2VkGAQgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1zUGxhY2VkSAASOgoNdm90ZXJzX2Nob3NlbhgFIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVm90ZXJzQ2hvc2VuSAASFgoMZmVhdHVyZV91c2VkGBAgASgJSAASNwoKcG9saWN5X3NldBgGIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuQWNjZXNzUG9saWN5SAASOQoNdG9rZW5fY3JlYXRlZBgHIAEoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuQWNjZXNzVG9rZW5IABIXCg10b2tlbl9yZXZva2VkGAggASgJSAASPgoPc3RyZWFtc19yZW5ld2VkGAkgASgLMiMudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1zUmVuZXdlZEgAEj4KD3N0cmVhbXNfZXhwaXJlZBgKIAEoCzIjLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtc0V4cGlyZWRIABIzCgxkZWZhdWx0c19zZXQYCyABKAsyGy50YWlscmFjZS52MS5QcmVmaXhEZWZhdWx0c0gAEjwKDmZvcmtfY29tcGxldGVkGAwgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5Gb3JrQ29tcGxldGVkSAASGAoOZm9ya19hYmFuZG9uZWQYDSABKARIABIXCg1mYWN0b3JfbWFya2VkGA4gASgESAASJwoJcXVvdGFfc2V0GBIgASgLMhIudGFpbHJhY2UudjEuUXVvdGFIABJAChBzdHJlYW1zX2JyYW5jaGVkGBMgASgLMiQudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1zQnJhbmNoZWRIABJCChFyZXRlbnRpb25fcmVzdW1lZBgUIAEoCzIlLnRhaWxyYWNlLnN0b3JhZ2UudjEuUmV0ZW50aW9uUmVzdW1lZEgAEhgKEGFyY2hpdmVfY2xhaW1faWQYESABKAkSKwoGc2VydmVkGBUgASgLMhsudGFpbHJhY2Uuc3RvcmFnZS52MS5TZXJ2ZWRCCAoGY2hhbmdlIrMBCg1TdHJlYW1DcmVhdGVkEgwKBG5hbWUYASABKAkSFAoMc3RhcnRfb2Zmc2V0GAIgASgEEhIKCmNoZWNrcG9pbnQYAyABKAwSEAoIbm9kZV9pZHMYBCADKAkSLwoIbGlmZXRpbWUYBSABKAsyHS50YWlscmFjZS5zdG9yYWdlLnYxLkxpZmV0aW1lEicKBGZvcmsYBiABKAsyGS50YWlscmFjZS5zdG9yYWdlLnYxLkZvcmsiTAoNRm9ya0NvbXBsZXRlZBIKCgJpZBgBIAEoBBIvCghsaWZldGltZRgCIAEoCzIdLnRhaWxyYWNlLnN0b3JhZ2UudjEuTGlmZXRpbWUiMQoOU3RyZWFtc1JlbmV3ZWQSCwoDaWRzGAEgAygEEhIKCnJlbmV3ZWRfdXMYAiABKAQiMQoOU3RyZWFtc0V4cGlyZWQSCwoDaWRzGAEgAygEEhIKCnJlbmV3ZWRfdXMYAiADKAQihwEKDVN0cmVhbURlbGV0ZWQSCgoCaWQYASABKAQSDAoEbmFtZRgCIAEoCRISCgpjcmVhdGVkX3VzGAMgASgEEhQKDHN0YXJ0X29mZnNldBgEIAEoBBISCgplbmRfb2Zmc2V0GAUgASgEEhMKBmNsb3NlZBgGIAEoCEgAiAEBQgkKB19jbG9zZWQiHAoOU3RyZWFtRGVsZXRpbmcSCgoCaWQYASABKAQiQwoNU3RyZWFtc1BsYWNlZBIyCgpwbGFjZW1lbnRzGAEgAygLMh4udGFpbHJhY2Uuc3RvcmFnZS52MS5QbGFjZW1lbnQiXQoJUGxhY2VtZW50EgoKAmlkGAEgASgEEhAKCG5vZGVfaWRzGAIgAygJEjIKCnNvbGVfdm90ZXIYAyABKAsyHi50YWlscmFjZS5zdG9yYWdlLnYxLlNvbGVWb3RlciKKAQoMVm90ZXJzQ2hvc2VuEhYKDmFkZGVkX25vZGVfaWRzGAEgAygJEhgKEHJlbW92ZWRfbm9kZV9pZHMYAiADKAkSEgoKbG9zdF9kaXNrcxgDIAMoCRIZChFleGNsdWRlZF9ub2RlX2lkcxgEIAMoCRIZChFvYnNlcnZlcl9ub2RlX2lkcxgFIAMoCSJmCgZDdXJzb3ISDgoGc3RyZWFtGAEgASgJEg4KBm9mZnNldBgCIAEoBBINCgVvd25lchgIIAEoBhIUCgxjb21taXR0ZWRfdXMYAyABKAQSFwoPcHJldmlvdXNfZGlnZXN0GAQgASgMIpgFCgVHcm91cBIOCgZzdHJlYW0YASABKAkSEAoIbGVhc2VfbXMYAiABKA0SGgoSZGVhZF9sZXR0ZXJfc3RyZWFtGAMgASgJEhYKDmRlbGl2ZXJpZXNfbWF4GAQgASgNEhMKC25leHRfb2Zmc2V0GAUgASgEEhUKDWxhc3RfbGVhc2VfaWQYBiABKAQSDwoHZGVsZXRlZBgHIAEoBBIQCghjbG9ja19pZBgIIAEoBBISCgp3cml0dGVuX21zGAkgASgEEhQKDG9mZnNldF9zdGVwcxgKIAMoBBIMCgRrZXlzGAsgAygGEg0KBWJ5dGVzGAwgAygNEhIKCmRlbGl2ZXJpZXMYDSADKA0SEwoLbGVhc2Vfc3RlcHMYDiADKAQSEQoJZHVlX3N0ZXBzGA8gAygSEg0KBW93bmVyGBAgASgGEjAKBnNldHRlchgRIAEoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuUm91dGVTZXR0ZXISCgoCaWQYEiABKAQSEgoKdW5yZWxlYXNlZBgTIAMoDRIUCgxkZWFkX29mZnNldHMYFCADKAQSMQoIYmFja2xvZ3MYFSADKAsyHy50YWlscmFjZS5zdG9yYWdlLnYxLktleUJhY2tsb2cSDwoHZGVsYXllZBgWIAEoBBIbChNkZWxheWVkX21heF9yZWFjaGVkGBcgASgIEhAKCHBhZ2VzX2lkGBggASgEEhUKDXBhZ2VzX3ZlcnNpb24YGSABKAQSFAoMdGltZWRfb2Zmc2V0GBogASgEEhUKDXRpbWVkX2luZGV4ZXMYGyADKA0SEgoKZW5kX29mZnNldBgcIAEoBBIOCgZlcnJvcnMYHSADKAkSFQoNZXJyb3JfbnVtYmVycxgeIAMoDSI+CgpQYWdlc093bmVyEg0KBW93bmVyGBAgASgGEg8KB2RlbGF5ZWQYFiABKAQSEAoIcGFnZXNfaWQYGCABKAQiOAoKS2V5QmFja2xvZxILCgNrZXkYASABKAYSDgoGb2Zmc2V0GAIgASgEEg0KBWNvdW50GAMgASgEIoMBCgtSb3V0ZVNldHRlchIxCgZob2xkZXIYASABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLlRva2VuQ3JlYXRvchIQCgh0b2tlbl9pZBgCIAEoCRIYChB0b2tlbl9leHBpcmVzX3VzGAMgASgEEhUKDXRva2VuX3Jldm9rZWQYBCABKAgimAUKDFN1YnNjcmlwdGlvbhIKCgJpZBgBIAEoBBISCgpnZW5lcmF0aW9uGAIgASgNEhIKCmNsdXN0ZXJfaWQYAyABKAkSDwoHc3RyZWFtcxgEIAEoCRIPCgdmcm9tX3VzGAUgASgEEjAKBW93bmVyGAYgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5Ub2tlbkNyZWF0b3ISDgoGc2VhbGVkGAcgASgMEg4KBm9yaWdpbhgIIAEoCRIUCgxoZWFkZXJfbmFtZXMYCSADKAkSIAoYcHJldmlvdXNfc2VjcmV0X3VudGlsX3VzGAogASgEEg0KBWJhdGNoGAsgASgNEhMKC2NvbmN1cnJlbmN5GAwgASgNEhIKCnRpbWVvdXRfbXMYDSABKA0SFQoNb3JkZXJzX3N0cmVhbRgOIAEoCBIaChJkZWFkX2xldHRlcl9zdHJlYW0YDyABKAkSFgoOZGVsaXZlcmllc19tYXgYECABKA0SFAoMcGF1c2VfcmVhc29uGBEgASgJEhoKEnJlcGxheWVkX3N0cmVhbV9pZBgSIAEoBBIbChNyZXBsYXllZF9lbmRfb2Zmc2V0GBMgASgEEg8KB2RlbGV0ZWQYFCABKAQSLAoKbGFzdF9lcnJvchgVIAEoCzIYLnRhaWxyYWNlLnYxLlB1c2hGYWlsdXJlEhUKDWNvdW50ZWRfaW5kZXgYFiABKAQSGAoQdW5jb3VudGVkX2xvc3NlcxgXIAEoDRIUCgxtb3ZlX2ZhaWx1cmUYGCABKAkSJwoGZXZlbnRzGBkgASgOMhcudGFpbHJhY2UudjEuUHVzaEV2ZW50cxIZChFjb3VudF91bmF2YWlsYWJsZRgaIAEoCBIMCgRwdWxsGBsgASgIIm4KDFB1c2hFbmRwb2ludBILCgN1cmwYASABKAkSKAoHaGVhZGVycxgCIAMoCzIXLnRhaWxyYWNlLnYxLlB1c2hIZWFkZXISDgoGc2VjcmV0GAMgASgMEhcKD3ByZXZpb3VzX3NlY3JldBgEIAEoDEJIChdjb20udGFpbHJhY2Uuc3RvcmFnZS52MUIMU3RvcmFnZVByb3RvUAFaHXRhaWxyYWNlL3N0b3JhZ2UvdjE7c3RvcmFnZXYxYgZwcm90bzM", [file_google_protobuf_timestamp, file_tailrace_v1_push, file_tailrace_v1_stream]);
+  fileDesc("CiF0YWlscmFjZS9zdG9yYWdlL3YxL3N0b3JhZ2UucHJvdG8SE3RhaWxyYWNlLnN0b3JhZ2UudjEiOQoHUmVwbGljYRIPCgdkaXNrX2lkGAEgASgMEgwKBGxpZmUYAiABKA0SDwoHbm9kZV9pZBgDIAEoCSKEAwoIU2V0dGluZ3MSDwoHdmVyc2lvbhgBIAEoBBIZChFzZWdtZW50X21heF9ieXRlcxgCIAEoBBIZChFzZWdtZW50X21heF9hZ2VfcxgDIAEoBBIXCg9yZXRlbnRpb25fYnl0ZXMYBCABKAQSFwoPcmV0ZW50aW9uX2FnZV9zGAUgASgEEhgKEHJlY29yZF9tYXhfYnl0ZXMYBiABKAQSFwoPYmF0Y2hfbWF4X2J5dGVzGAcgASgEEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgIIAEoBBIUCgxjb250ZW50X3R5cGUYCSABKAkSLgoKZXhwaXJlc19hdBgKIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASEgoKaWRsZV90dGxfcxgLIAEoBBIdChVsb2NhbF9yZXRlbnRpb25fYnl0ZXMYDCABKAQSHQoVbG9jYWxfcmV0ZW50aW9uX2FnZV9zGA0gASgEEhgKEHdyaXRlcl90aW1lb3V0X3MYDiABKAQiwwUKCkNoZWNrcG9pbnQSDAoEbmFtZRgBIAEoCRIsCgZ2b3RlcnMYAiADKAsyHC50YWlscmFjZS5zdG9yYWdlLnYxLlJlcGxpY2ESLwoIc2V0dGluZ3MYAyABKAsyHS50YWlscmFjZS5zdG9yYWdlLnYxLlNldHRpbmdzEhEKCWxvZ19zdGFydBgEIAEoBBIzCgt0ZXJtX3N0YXJ0cxgFIAMoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuVGVybVN0YXJ0EjUKCXByb2R1Y2VycxgGIAMoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuUHJvZHVjZXJTdGF0ZRINCgVmZW5jZRgHIAEoDBIxCgljYXRhbG9ndWUYCCABKAsyHi50YWlscmFjZS5zdG9yYWdlLnYxLkNhdGFsb2d1ZRI6ChJleHRlbmRlZF9jYXRhbG9ndWUYCSABKAsyHi50YWlscmFjZS5zdG9yYWdlLnYxLkNhdGFsb2d1ZRIOCgZjbG9zZWQYCiABKAgSFwoPd3JpdGVyX3NlcXVlbmNlGAsgASgMEj8KE2Rpc3BsYWNlZF9wcm9kdWNlcnMYDCADKAsyIi50YWlscmFjZS5zdG9yYWdlLnYxLlByb2R1Y2VyU3RhdGUSMQoHYXJjaGl2ZRgNIAEoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuQXJjaGl2ZUxpc3QSMwoMY2xvc2VfcmVhc29uGA4gASgOMhgudGFpbHJhY2UudjEuQ2xvc2VSZWFzb25IAIgBARI2CghzbmFwc2hvdBgPIAEoCzIkLnRhaWxyYWNlLnN0b3JhZ2UudjEuU25hcHNob3RQb2ludGVyEjAKB2V2aWN0ZWQYECABKAsyHy50YWlscmFjZS5zdG9yYWdlLnYxLkV2aWN0ZWRFbmRCDwoNX2Nsb3NlX3JlYXNvbiJNCghTbmFwc2hvdBIOCgZvZmZzZXQYASABKAQSFAoMY29udGVudF90eXBlGAIgASgJEgwKBGhhc2gYAyABKAwSDQoFdmFsdWUYBCABKAwimQEKD1NuYXBzaG90UG9pbnRlchIOCgZvZmZzZXQYASABKAQSFAoMY29udGVudF90eXBlGAIgASgJEgwKBGhhc2gYAyABKAwSEgoKc2l6ZV9ieXRlcxgEIAEoBBINCgVpbmRleBgFIAEoBBIWCg5hcHBlbmRfdGltZV91cxgGIAEoBBIXCg9wcmV2aW91c19vZmZzZXQYByABKAQigAEKC0FyY2hpdmVMaXN0Eg8KB3ZlcnNpb24YASABKAQSLgoEcm9vdBgCIAEoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuQXJjaGl2ZVBhZ2USMAoFZmlyc3QYAyABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLkFyY2hpdmVGaXJzdCJ2CgtBcmNoaXZlUGFnZRIzCgVzdGFydBgBIAEoCzIkLnRhaWxyYWNlLnN0b3JhZ2UudjEuQXJjaGl2ZVBvc2l0aW9uEjIKB2VudHJpZXMYAiADKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLkFyY2hpdmVFbnRyeSJeCgxBcmNoaXZlRW50cnkSMQoDZW5kGAEgASgLMiQudGFpbHJhY2Uuc3RvcmFnZS52MS5BcmNoaXZlUG9zaXRpb24SDQoFbGV2ZWwYAiABKA0SDAoEaGFzaBgDIAEoDCKeAQoMQXJjaGl2ZUZpcnN0EjMKBXN0YXJ0GAEgASgLMiQudGFpbHJhY2Uuc3RvcmFnZS52MS5BcmNoaXZlUG9zaXRpb24SMQoDZW5kGAIgASgLMiQudGFpbHJhY2Uuc3RvcmFnZS52MS5BcmNoaXZlUG9zaXRpb24SDgoGb2Zmc2V0GAMgASgEEhYKDmFwcGVuZF90aW1lX3VzGAQgASgEInUKD0FyY2hpdmVQb3NpdGlvbhINCgVpbmRleBgBIAEoBBIOCgZvZmZzZXQYAiABKAQSDAoEdGVybRgDIAEoBBIOCgZkaWdlc3QYBCABKAwSFgoOYXBwZW5kX3RpbWVfdXMYBSABKAQSDQoFYnl0ZXMYBiABKAQiKAoJVGVybVN0YXJ0EgwKBHRlcm0YASABKAQSDQoFaW5kZXgYAiABKAQinwEKDVByb2R1Y2VyU3RhdGUSCgoCaWQYASABKAwSDQoFZXBvY2gYAiABKA0SEAoIc2VxdWVuY2UYAyABKAQSDQoFaW5kZXgYBCABKAQSFAoMc3RhcnRfb2Zmc2V0GAUgASgEEhQKDHJlY29yZF9jb3VudBgGIAEoDRIWCg5hcHBlbmRfdGltZV91cxgHIAEoBBIOCgZkaWdlc3QYCCABKAwi3gQKCUNhdGFsb2d1ZRISCgpjbHVzdGVyX2lkGAEgASgMEjEKB3N0cmVhbXMYAiADKAsyIC50YWlscmFjZS5zdG9yYWdlLnYxLlN0cmVhbUVudHJ5EjEKBmNob3NlbhgDIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVm90ZXJzQ2hvc2VuEjEKBnBvbGljeRgEIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuQWNjZXNzUG9saWN5Eg0KBW5lZWRzGAUgAygJEjAKBnRva2VucxgGIAMoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuQWNjZXNzVG9rZW4SLQoIZGVmYXVsdHMYByADKAsyGy50YWlscmFjZS52MS5QcmVmaXhEZWZhdWx0cxI8Cg9jb21wYWN0X3N0cmVhbXMYCCABKAsyIy50YWlscmFjZS5zdG9yYWdlLnYxLkNvbXBhY3RTdHJlYW1zEhIKCmFyY2hpdmVfaWQYCSABKAwSFQoNY3JlYXRvcl9sZXZlbBgKIAEoCRIYChBhcmNoaXZlX2NsYWltX2lkGAsgASgJEhcKD3Nob3J0ZW5lZF9pbmRleBgMIAEoBBIiCgZxdW90YXMYDSADKAsyEi50YWlscmFjZS52MS5RdW90YRI4CghicmFuY2hlcxgOIAEoCzImLnRhaWxyYWNlLnN0b3JhZ2UudjEuQ2F0YWxvZ3VlQnJhbmNoZXMSKwoGdXB0aW1lGA8gASgLMhsudGFpbHJhY2Uuc3RvcmFnZS52MS5VcHRpbWUSDQoFcGFnZWQYECABKAgigwIKDUNhdGFsb2d1ZVBhZ2USGAoQY2hlY2twb2ludF9pbmRleBgBIAEoBBIQCghzdGFydF9pZBgCIAEoBBIOCgZlbmRfaWQYAyABKAQSEgoKc3RhcnRfbmFtZRgEIAEoCRIQCghlbmRfbmFtZRgFIAEoCRIMCgRsYXN0GAYgASgIEjQKB3N0cmVhbXMYByABKAsyIy50YWlscmFjZS5zdG9yYWdlLnYxLkNvbXBhY3RTdHJlYW1zEjgKCGJyYW5jaGVzGAggASgLMiYudGFpbHJhY2Uuc3RvcmFnZS52MS5DYXRhbG9ndWVCcmFuY2hlcxISCgpuYW1lX29yZGVyGAkgASgMIkYKBlVwdGltZRIOCgZlbmRfdXMYASABKAQSLAoHb3V0YWdlcxgCIAMoCzIbLnRhaWxyYWNlLnN0b3JhZ2UudjEuT3V0YWdlIk0KBk91dGFnZRIQCghzdGFydF91cxgBIAEoBBIOCgZlbmRfdXMYAiABKAQSDwoHbG9zdF91cxgDIAEoBBIQCghub2RlX2lkcxgEIAMoCSJzCgZTZXJ2ZWQSLgoFc3BhbnMYASADKAsyHy50YWlscmFjZS5zdG9yYWdlLnYxLlNlcnZlZFNwYW4SDgoGbm93X3VzGAIgASgEEikKBGxhdGUYAyABKAsyGy50YWlscmFjZS5zdG9yYWdlLnYxLk91dGFnZSJFCgpTZXJ2ZWRTcGFuEhAKCHN0YXJ0X3VzGAEgASgEEg4KBmVuZF91cxgCIAEoBBIVCg1kb3duX25vZGVfaWRzGAMgAygJIlYKEUNhdGFsb2d1ZUJyYW5jaGVzEhAKCGJyYW5jaGVkGAEgASgMEg4KBnBhdXNlZBgCIAEoDBIQCgh0aW1lc191cxgDIAMoBBINCgVsaXN0cxgEIAEoDCIvCg9TdHJlYW1zQnJhbmNoZWQSCwoDaWRzGAEgAygEEg8KB29mZnNldHMYAiADKAQiHwoQUmV0ZW50aW9uUmVzdW1lZBILCgNpZHMYASADKAQiUAoOQ29tcGFjdFN0cmVhbXMSDgoGdm90ZXJzGAEgAygMEg4KBnN0YXRlcxgCIAMoDBINCgVub2RlcxgDIAMoCRIPCgdlbnRyaWVzGAQgASgMIq8BCgtBY2Nlc3NUb2tlbhIKCgJpZBgBIAEoCRITCgtzZWNyZXRfaGFzaBgCIAEoDBISCgpvcGVyYXRpb25zGAMgAygJEg8KB3N0cmVhbXMYBCADKAkSMgoHY3JlYXRvchgFIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVG9rZW5DcmVhdG9yEhIKCmNyZWF0ZWRfdXMYBiABKAQSEgoKZXhwaXJlc191cxgHIAEoBCLLAQoMVG9rZW5DcmVhdG9yEgwKBG5hbWUYASABKAkSDQoFcm9sZXMYAiADKAkSFQoNYWRtaW5pc3RyYXRvchgDIAEoCBIVCg1zZXJpYWxfbnVtYmVyGAQgASgJEg8KB3NpZ25lcnMYBSADKAkSLgoFc2NvcGUYBiABKAsyHy50YWlscmFjZS5zdG9yYWdlLnYxLlRva2VuU2NvcGUSLwoGY2xhaW1zGAcgAygLMh8udGFpbHJhY2Uuc3RvcmFnZS52MS5Ub2tlbkNsYWltIkMKClRva2VuU2NvcGUSNQoHZW50cmllcxgBIAMoCzIkLnRhaWxyYWNlLnN0b3JhZ2UudjEuVG9rZW5TY29wZUVudHJ5IjYKD1Rva2VuU2NvcGVFbnRyeRISCgpvcGVyYXRpb25zGAEgAygJEg8KB3N0cmVhbXMYAiADKAkiLgoKVG9rZW5DbGFpbRIMCgRuYW1lGAEgASgJEhIKCnZhbHVlX2pzb24YAiABKAkiLQoMQWNjZXNzUG9saWN5Eg8KB3ZlcnNpb24YASABKAQSDAoEdGV4dBgCIAEoCSKVAgoLU3RyZWFtRW50cnkSCgoCaWQYASABKAQSEgoKY3JlYXRlZF91cxgCIAEoBBI0CghjcmVhdGlvbhgDIAEoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtQ3JlYXRlZBIQCghub2RlX2lkcxgEIAMoCRIQCghkZWxldGluZxgFIAEoCBIyCgpzb2xlX3ZvdGVyGAYgASgLMh4udGFpbHJhY2Uuc3RvcmFnZS52MS5Tb2xlVm90ZXISLwoIbGlmZXRpbWUYByABKAsyHS50YWlscmFjZS5zdG9yYWdlLnYxLkxpZmV0aW1lEicKBGZvcmsYCCABKAsyGS50YWlscmFjZS5zdG9yYWdlLnYxLkZvcmsijAEKBEZvcmsSEQoJYW5jZXN0b3JzGAEgAygJEhEKCXNvdXJjZV9pZBgCIAEoBBIUCgxzdGFydF9vZmZzZXQYAyABKAQSEgoKZW5kX29mZnNldBgEIAEoBBIVCg1wYXJ0aWFsX2J5dGVzGAUgASgNEg4KBmF0X2VuZBgGIAEoCBINCgVkcmFmdBgHIAEoCCJaCghMaWZldGltZRIVCg1leHBpcmVzX2F0X3VzGAEgASgEEhIKCmlkbGVfdHRsX3MYAiABKAQSEgoKcmVuZXdlZF91cxgDIAEoBBIPCgdleHBpcmVkGAQgASgIIj8KCVNvbGVWb3RlchIPCgdyZXBsaWNhGAEgASgJEhEKCWVuZF9pbmRleBgCIAEoBBIOCgZudW1iZXIYAyABKAQiPAoMTGVhZGVyQ2hhbmdlEiwKBmxlYWRlchgBIAEoCzIcLnRhaWxyYWNlLnN0b3JhZ2UudjEuUmVwbGljYSI2CgZWb3RlcnMSLAoGdm90ZXJzGAEgAygLMhwudGFpbHJhY2Uuc3RvcmFnZS52MS5SZXBsaWNhIl8KBFRyaW0SEQoJbG9nX3N0YXJ0GAEgASgEEhIKCmJhc2VfaW5kZXgYAiABKAQSMAoHZXZpY3RlZBgDIAEoCzIfLnRhaWxyYWNlLnN0b3JhZ2UudjEuRXZpY3RlZEVuZCIsCgpFdmljdGVkRW5kEg4KBm9mZnNldBgBIAEoBBIOCgZkaWdlc3QYAiABKAwiFgoFRmVuY2USDQoFdG9rZW4YASABKAwiwQgKCk1ldGFDaGFuZ2USPAoOc3RyZWFtX2NyZWF0ZWQYASABKAsyIi50YWlscmFjZS5zdG9yYWdlLnYxLlN0cmVhbUNyZWF0ZWRIABI8Cg5zdHJlYW1fZGVsZXRlZBgCIAEoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtRGVsZXRlZEgAEj4KD3N0cmVhbV9kZWxldGluZxgDIAEoCzIjLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtRGVsZXRpbmdIABI8Cg5zdHJlYW1zX3BsYWNlZBgEIAEoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtc1BsYWNlZEgAEjoKDXZvdGVyc19jaG9zZW4YBSABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLlZvdGVyc0Nob3NlbkgAEhYKDGZlYXR1cmVfdXNlZBgQIAEoCUgAEjcKCnBvbGljeV9zZXQYBiABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLkFjY2Vzc1BvbGljeUgAEjkKDXRva2VuX2NyZWF0ZWQYByABKAsyIC50YWlscmFjZS5zdG9yYWdlLnYxLkFjY2Vzc1Rva2VuSAASFwoNdG9rZW5fcmV2b2tlZBgIIAEoCUgAEj4KD3N0cmVhbXNfcmVuZXdlZBgJIAEoCzIjLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtc1JlbmV3ZWRIABI+Cg9zdHJlYW1zX2V4cGlyZWQYCiABKAsyIy50YWlscmFjZS5zdG9yYWdlLnYxLlN0cmVhbXNFeHBpcmVkSAASMwoMZGVmYXVsdHNfc2V0GAsgASgLMhsudGFpbHJhY2UudjEuUHJlZml4RGVmYXVsdHNIABI8Cg5mb3JrX2NvbXBsZXRlZBgMIAEoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuRm9ya0NvbXBsZXRlZEgAEhgKDmZvcmtfYWJhbmRvbmVkGA0gASgESAASFwoNZmFjdG9yX21hcmtlZBgOIAEoBEgAEicKCXF1b3RhX3NldBgSIAEoCzISLnRhaWxyYWNlLnYxLlF1b3RhSAASQAoQc3RyZWFtc19icmFuY2hlZBgTIAEoCzIkLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtc0JyYW5jaGVkSAASQgoRcmV0ZW50aW9uX3Jlc3VtZWQYFCABKAsyJS50YWlscmFjZS5zdG9yYWdlLnYxLlJldGVudGlvblJlc3VtZWRIABIyCgRwYWdlGBYgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5DYXRhbG9ndWVQYWdlSAASGAoQYXJjaGl2ZV9jbGFpbV9pZBgRIAEoCRIrCgZzZXJ2ZWQYFSABKAsyGy50YWlscmFjZS5zdG9yYWdlLnYxLlNlcnZlZEIICgZjaGFuZ2UiswEKDVN0cmVhbUNyZWF0ZWQSDAoEbmFtZRgBIAEoCRIUCgxzdGFydF9vZmZzZXQYAiABKAQSEgoKY2hlY2twb2ludBgDIAEoDBIQCghub2RlX2lkcxgEIAMoCRIvCghsaWZldGltZRgFIAEoCzIdLnRhaWxyYWNlLnN0b3JhZ2UudjEuTGlmZXRpbWUSJwoEZm9yaxgGIAEoCzIZLnRhaWxyYWNlLnN0b3JhZ2UudjEuRm9yayJMCg1Gb3JrQ29tcGxldGVkEgoKAmlkGAEgASgEEi8KCGxpZmV0aW1lGAIgASgLMh0udGFpbHJhY2Uuc3RvcmFnZS52MS5MaWZldGltZSIxCg5TdHJlYW1zUmVuZXdlZBILCgNpZHMYASADKAQSEgoKcmVuZXdlZF91cxgCIAEoBCIxCg5TdHJlYW1zRXhwaXJlZBILCgNpZHMYASADKAQSEgoKcmVuZXdlZF91cxgCIAMoBCKHAQoNU3RyZWFtRGVsZXRlZBIKCgJpZBgBIAEoBBIMCgRuYW1lGAIgASgJEhIKCmNyZWF0ZWRfdXMYAyABKAQSFAoMc3RhcnRfb2Zmc2V0GAQgASgEEhIKCmVuZF9vZmZzZXQYBSABKAQSEwoGY2xvc2VkGAYgASgISACIAQFCCQoHX2Nsb3NlZCIcCg5TdHJlYW1EZWxldGluZxIKCgJpZBgBIAEoBCJDCg1TdHJlYW1zUGxhY2VkEjIKCnBsYWNlbWVudHMYASADKAsyHi50YWlscmFjZS5zdG9yYWdlLnYxLlBsYWNlbWVudCJdCglQbGFjZW1lbnQSCgoCaWQYASABKAQSEAoIbm9kZV9pZHMYAiADKAkSMgoKc29sZV92b3RlchgDIAEoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuU29sZVZvdGVyIooBCgxWb3RlcnNDaG9zZW4SFgoOYWRkZWRfbm9kZV9pZHMYASADKAkSGAoQcmVtb3ZlZF9ub2RlX2lkcxgCIAMoCRISCgpsb3N0X2Rpc2tzGAMgAygJEhkKEWV4Y2x1ZGVkX25vZGVfaWRzGAQgAygJEhkKEW9ic2VydmVyX25vZGVfaWRzGAUgAygJImYKBkN1cnNvchIOCgZzdHJlYW0YASABKAkSDgoGb2Zmc2V0GAIgASgEEg0KBW93bmVyGAggASgGEhQKDGNvbW1pdHRlZF91cxgDIAEoBBIXCg9wcmV2aW91c19kaWdlc3QYBCABKAwimAUKBUdyb3VwEg4KBnN0cmVhbRgBIAEoCRIQCghsZWFzZV9tcxgCIAEoDRIaChJkZWFkX2xldHRlcl9zdHJlYW0YAyABKAkSFgoOZGVsaXZlcmllc19tYXgYBCABKA0SEwoLbmV4dF9vZmZzZXQYBSABKAQSFQoNbGFzdF9sZWFzZV9pZBgGIAEoBBIPCgdkZWxldGVkGAcgASgEEhAKCGNsb2NrX2lkGAggASgEEhIKCndyaXR0ZW5fbXMYCSABKAQSFAoMb2Zmc2V0X3N0ZXBzGAogAygEEgwKBGtleXMYCyADKAYSDQoFYnl0ZXMYDCADKA0SEgoKZGVsaXZlcmllcxgNIAMoDRITCgtsZWFzZV9zdGVwcxgOIAMoBBIRCglkdWVfc3RlcHMYDyADKBISDQoFb3duZXIYECABKAYSMAoGc2V0dGVyGBEgASgLMiAudGFpbHJhY2Uuc3RvcmFnZS52MS5Sb3V0ZVNldHRlchIKCgJpZBgSIAEoBBISCgp1bnJlbGVhc2VkGBMgAygNEhQKDGRlYWRfb2Zmc2V0cxgUIAMoBBIxCghiYWNrbG9ncxgVIAMoCzIfLnRhaWxyYWNlLnN0b3JhZ2UudjEuS2V5QmFja2xvZxIPCgdkZWxheWVkGBYgASgEEhsKE2RlbGF5ZWRfbWF4X3JlYWNoZWQYFyABKAgSEAoIcGFnZXNfaWQYGCABKAQSFQoNcGFnZXNfdmVyc2lvbhgZIAEoBBIUCgx0aW1lZF9vZmZzZXQYGiABKAQSFQoNdGltZWRfaW5kZXhlcxgbIAMoDRISCgplbmRfb2Zmc2V0GBwgASgEEg4KBmVycm9ycxgdIAMoCRIVCg1lcnJvcl9udW1iZXJzGB4gAygNIj4KClBhZ2VzT3duZXISDQoFb3duZXIYECABKAYSDwoHZGVsYXllZBgWIAEoBBIQCghwYWdlc19pZBgYIAEoBCI4CgpLZXlCYWNrbG9nEgsKA2tleRgBIAEoBhIOCgZvZmZzZXQYAiABKAQSDQoFY291bnQYAyABKAQigwEKC1JvdXRlU2V0dGVyEjEKBmhvbGRlchgBIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVG9rZW5DcmVhdG9yEhAKCHRva2VuX2lkGAIgASgJEhgKEHRva2VuX2V4cGlyZXNfdXMYAyABKAQSFQoNdG9rZW5fcmV2b2tlZBgEIAEoCCKYBQoMU3Vic2NyaXB0aW9uEgoKAmlkGAEgASgEEhIKCmdlbmVyYXRpb24YAiABKA0SEgoKY2x1c3Rlcl9pZBgDIAEoCRIPCgdzdHJlYW1zGAQgASgJEg8KB2Zyb21fdXMYBSABKAQSMAoFb3duZXIYBiABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLlRva2VuQ3JlYXRvchIOCgZzZWFsZWQYByABKAwSDgoGb3JpZ2luGAggASgJEhQKDGhlYWRlcl9uYW1lcxgJIAMoCRIgChhwcmV2aW91c19zZWNyZXRfdW50aWxfdXMYCiABKAQSDQoFYmF0Y2gYCyABKA0SEwoLY29uY3VycmVuY3kYDCABKA0SEgoKdGltZW91dF9tcxgNIAEoDRIVCg1vcmRlcnNfc3RyZWFtGA4gASgIEhoKEmRlYWRfbGV0dGVyX3N0cmVhbRgPIAEoCRIWCg5kZWxpdmVyaWVzX21heBgQIAEoDRIUCgxwYXVzZV9yZWFzb24YESABKAkSGgoScmVwbGF5ZWRfc3RyZWFtX2lkGBIgASgEEhsKE3JlcGxheWVkX2VuZF9vZmZzZXQYEyABKAQSDwoHZGVsZXRlZBgUIAEoBBIsCgpsYXN0X2Vycm9yGBUgASgLMhgudGFpbHJhY2UudjEuUHVzaEZhaWx1cmUSFQoNY291bnRlZF9pbmRleBgWIAEoBBIYChB1bmNvdW50ZWRfbG9zc2VzGBcgASgNEhQKDG1vdmVfZmFpbHVyZRgYIAEoCRInCgZldmVudHMYGSABKA4yFy50YWlscmFjZS52MS5QdXNoRXZlbnRzEhkKEWNvdW50X3VuYXZhaWxhYmxlGBogASgIEgwKBHB1bGwYGyABKAgibgoMUHVzaEVuZHBvaW50EgsKA3VybBgBIAEoCRIoCgdoZWFkZXJzGAIgAygLMhcudGFpbHJhY2UudjEuUHVzaEhlYWRlchIOCgZzZWNyZXQYAyABKAwSFwoPcHJldmlvdXNfc2VjcmV0GAQgASgMQkgKF2NvbS50YWlscmFjZS5zdG9yYWdlLnYxQgxTdG9yYWdlUHJvdG9QAVoddGFpbHJhY2Uvc3RvcmFnZS92MTtzdG9yYWdldjFiBnByb3RvMw", [file_google_protobuf_timestamp, file_tailrace_v1_push, file_tailrace_v1_stream]);
 
 /**
  * A copy of a stream's log on one disk. A different disk, or a new generation on the same disk, is a different replica.
@@ -813,6 +813,13 @@ export type Catalogue = Message<"tailrace.storage.v1.Catalogue"> & {
    * @generated from field: tailrace.storage.v1.Uptime uptime = 15;
    */
   uptime?: Uptime | undefined;
+
+  /**
+   * The streams and their branches follow in `CataloguePage`s. Needs "packed_streams".
+   *
+   * @generated from field: bool paged = 16;
+   */
+  paged: boolean;
 };
 
 /**
@@ -821,6 +828,84 @@ export type Catalogue = Message<"tailrace.storage.v1.Catalogue"> & {
  */
 export const CatalogueSchema: GenMessage<Catalogue> = /*@__PURE__*/
   messageDesc(file_tailrace_storage_v1_storage, 12);
+
+/**
+ * A part of the streams of a checkpoint, as they were at that checkpoint. It counts only if it starts where the previous
+ * page ends, or with id 0 and no name after the checkpoint (docs/internals/format.md).
+ *
+ * @generated from message tailrace.storage.v1.CataloguePage
+ */
+export type CataloguePage = Message<"tailrace.storage.v1.CataloguePage"> & {
+  /**
+   * Index of the checkpoint in `_meta`.
+   *
+   * @generated from field: uint64 checkpoint_index = 1;
+   */
+  checkpointIndex: bigint;
+
+  /**
+   * The page has all streams from this id on, and below `end_id`.
+   *
+   * @generated from field: uint64 start_id = 2;
+   */
+  startId: bigint;
+
+  /**
+   * The `start_id` of the next page. It is `checkpoint_index` once all streams are written.
+   *
+   * @generated from field: uint64 end_id = 3;
+   */
+  endId: bigint;
+
+  /**
+   * `name_order` begins at this name.
+   *
+   * @generated from field: string start_name = 4;
+   */
+  startName: string;
+
+  /**
+   * The `start_name` of the next page.
+   *
+   * @generated from field: string end_name = 5;
+   */
+  endName: string;
+
+  /**
+   * The page completes the checkpoint, and has neither `end_id` nor `end_name`.
+   *
+   * @generated from field: bool last = 6;
+   */
+  last: boolean;
+
+  /**
+   * The streams of this page.
+   *
+   * @generated from field: tailrace.storage.v1.CompactStreams streams = 7;
+   */
+  streams?: CompactStreams | undefined;
+
+  /**
+   * Their branches. Absent if none has one.
+   *
+   * @generated from field: tailrace.storage.v1.CatalogueBranches branches = 8;
+   */
+  branches?: CatalogueBranches | undefined;
+
+  /**
+   * Varints: ids of the checkpoint's streams in the order of their names. It may omit streams.
+   *
+   * @generated from field: bytes name_order = 9;
+   */
+  nameOrder: Uint8Array;
+};
+
+/**
+ * Describes the message tailrace.storage.v1.CataloguePage.
+ * Use `create(CataloguePageSchema)` to create a new message.
+ */
+export const CataloguePageSchema: GenMessage<CataloguePage> = /*@__PURE__*/
+  messageDesc(file_tailrace_storage_v1_storage, 13);
 
 /**
  * When streams could not be used. Times are microseconds since 1970.
@@ -848,7 +933,7 @@ export type Uptime = Message<"tailrace.storage.v1.Uptime"> & {
  * Use `create(UptimeSchema)` to create a new message.
  */
 export const UptimeSchema: GenMessage<Uptime> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 13);
+  messageDesc(file_tailrace_storage_v1_storage, 14);
 
 /**
  * A time that counts neither toward idle lifetimes nor toward retention by age.
@@ -890,7 +975,7 @@ export type Outage = Message<"tailrace.storage.v1.Outage"> & {
  * Use `create(OutageSchema)` to create a new message.
  */
 export const OutageSchema: GenMessage<Outage> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 14);
+  messageDesc(file_tailrace_storage_v1_storage, 15);
 
 /**
  * Extends `Catalogue.uptime`. Time that no span covers becomes an outage.
@@ -925,7 +1010,7 @@ export type Served = Message<"tailrace.storage.v1.Served"> & {
  * Use `create(ServedSchema)` to create a new message.
  */
 export const ServedSchema: GenMessage<Served> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 15);
+  messageDesc(file_tailrace_storage_v1_storage, 16);
 
 /**
  * A time in which the cluster had a leader.
@@ -960,7 +1045,7 @@ export type ServedSpan = Message<"tailrace.storage.v1.ServedSpan"> & {
  * Use `create(ServedSpanSchema)` to create a new message.
  */
 export const ServedSpanSchema: GenMessage<ServedSpan> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 16);
+  messageDesc(file_tailrace_storage_v1_storage, 17);
 
 /**
  * The branches of all streams. A bitmap has one bit for each stream in the order of the ids, a byte's lowest bit first.
@@ -1003,7 +1088,7 @@ export type CatalogueBranches = Message<"tailrace.storage.v1.CatalogueBranches">
  * Use `create(CatalogueBranchesSchema)` to create a new message.
  */
 export const CatalogueBranchesSchema: GenMessage<CatalogueBranches> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 17);
+  messageDesc(file_tailrace_storage_v1_storage, 18);
 
 /**
  * Streams may have lost records. Each gets a branch, and its retention is paused.
@@ -1031,7 +1116,7 @@ export type StreamsBranched = Message<"tailrace.storage.v1.StreamsBranched"> & {
  * Use `create(StreamsBranchedSchema)` to create a new message.
  */
 export const StreamsBranchedSchema: GenMessage<StreamsBranched> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 18);
+  messageDesc(file_tailrace_storage_v1_storage, 19);
 
 /**
  * An operator has resumed the retention of streams. Their idle lifetimes start again.
@@ -1052,7 +1137,7 @@ export type RetentionResumed = Message<"tailrace.storage.v1.RetentionResumed"> &
  * Use `create(RetentionResumedSchema)` to create a new message.
  */
 export const RetentionResumedSchema: GenMessage<RetentionResumed> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 19);
+  messageDesc(file_tailrace_storage_v1_storage, 20);
 
 /**
  * The entries of the catalogue, with the values that they have in common stored once.
@@ -1094,7 +1179,7 @@ export type CompactStreams = Message<"tailrace.storage.v1.CompactStreams"> & {
  * Use `create(CompactStreamsSchema)` to create a new message.
  */
 export const CompactStreamsSchema: GenMessage<CompactStreams> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 20);
+  messageDesc(file_tailrace_storage_v1_storage, 21);
 
 /**
  * An access token, without its secret.
@@ -1155,7 +1240,7 @@ export type AccessToken = Message<"tailrace.storage.v1.AccessToken"> & {
  * Use `create(AccessTokenSchema)` to create a new message.
  */
 export const AccessTokenSchema: GenMessage<AccessToken> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 21);
+  messageDesc(file_tailrace_storage_v1_storage, 22);
 
 /**
  * The creator of a token, as identified by its credential.
@@ -1220,7 +1305,7 @@ export type TokenCreator = Message<"tailrace.storage.v1.TokenCreator"> & {
  * Use `create(TokenCreatorSchema)` to create a new message.
  */
 export const TokenCreatorSchema: GenMessage<TokenCreator> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 22);
+  messageDesc(file_tailrace_storage_v1_storage, 23);
 
 /**
  * An upper bound for the rights of a JWT.
@@ -1241,7 +1326,7 @@ export type TokenScope = Message<"tailrace.storage.v1.TokenScope"> & {
  * Use `create(TokenScopeSchema)` to create a new message.
  */
 export const TokenScopeSchema: GenMessage<TokenScope> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 23);
+  messageDesc(file_tailrace_storage_v1_storage, 24);
 
 /**
  * Operations that a scope permits on some streams.
@@ -1269,7 +1354,7 @@ export type TokenScopeEntry = Message<"tailrace.storage.v1.TokenScopeEntry"> & {
  * Use `create(TokenScopeEntrySchema)` to create a new message.
  */
 export const TokenScopeEntrySchema: GenMessage<TokenScopeEntry> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 24);
+  messageDesc(file_tailrace_storage_v1_storage, 25);
 
 /**
  * A string claim of a JWT.
@@ -1297,7 +1382,7 @@ export type TokenClaim = Message<"tailrace.storage.v1.TokenClaim"> & {
  * Use `create(TokenClaimSchema)` to create a new message.
  */
 export const TokenClaimSchema: GenMessage<TokenClaim> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 25);
+  messageDesc(file_tailrace_storage_v1_storage, 26);
 
 /**
  * The access policy (docs/reference/access.md).
@@ -1325,7 +1410,7 @@ export type AccessPolicy = Message<"tailrace.storage.v1.AccessPolicy"> & {
  * Use `create(AccessPolicySchema)` to create a new message.
  */
 export const AccessPolicySchema: GenMessage<AccessPolicy> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 26);
+  messageDesc(file_tailrace_storage_v1_storage, 27);
 
 /**
  * One stream of the catalogue.
@@ -1395,7 +1480,7 @@ export type StreamEntry = Message<"tailrace.storage.v1.StreamEntry"> & {
  * Use `create(StreamEntrySchema)` to create a new message.
  */
 export const StreamEntrySchema: GenMessage<StreamEntry> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 27);
+  messageDesc(file_tailrace_storage_v1_storage, 28);
 
 /**
  * The origin of a stream that began as a copy of another. Needs "forks".
@@ -1459,7 +1544,7 @@ export type Fork = Message<"tailrace.storage.v1.Fork"> & {
  * Use `create(ForkSchema)` to create a new message.
  */
 export const ForkSchema: GenMessage<Fork> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 28);
+  messageDesc(file_tailrace_storage_v1_storage, 29);
 
 /**
  * When a stream expires. Times are microseconds since 1970, by the clock on which the voters agree. Needs "lifecycle".
@@ -1501,7 +1586,7 @@ export type Lifetime = Message<"tailrace.storage.v1.Lifetime"> & {
  * Use `create(LifetimeSchema)` to create a new message.
  */
 export const LifetimeSchema: GenMessage<Lifetime> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 29);
+  messageDesc(file_tailrace_storage_v1_storage, 30);
 
 /**
  * Recovers a stream that has permanently lost a majority of its replicas. One replica becomes the only voter, and other
@@ -1538,7 +1623,7 @@ export type SoleVoter = Message<"tailrace.storage.v1.SoleVoter"> & {
  * Use `create(SoleVoterSchema)` to create a new message.
  */
 export const SoleVoterSchema: GenMessage<SoleVoter> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 30);
+  messageDesc(file_tailrace_storage_v1_storage, 31);
 
 /**
  * Payload of a leader change batch: the first of a term.
@@ -1559,7 +1644,7 @@ export type LeaderChange = Message<"tailrace.storage.v1.LeaderChange"> & {
  * Use `create(LeaderChangeSchema)` to create a new message.
  */
 export const LeaderChangeSchema: GenMessage<LeaderChange> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 31);
+  messageDesc(file_tailrace_storage_v1_storage, 32);
 
 /**
  * Payload of a voters batch.
@@ -1580,7 +1665,7 @@ export type Voters = Message<"tailrace.storage.v1.Voters"> & {
  * Use `create(VotersSchema)` to create a new message.
  */
 export const VotersSchema: GenMessage<Voters> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 32);
+  messageDesc(file_tailrace_storage_v1_storage, 33);
 
 /**
  * Payload of a trim batch.
@@ -1615,7 +1700,7 @@ export type Trim = Message<"tailrace.storage.v1.Trim"> & {
  * Use `create(TrimSchema)` to create a new message.
  */
 export const TrimSchema: GenMessage<Trim> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 33);
+  messageDesc(file_tailrace_storage_v1_storage, 34);
 
 /**
  * The end of the records that have left the disk. It lets a node check a reader's position there without the archive.
@@ -1643,7 +1728,7 @@ export type EvictedEnd = Message<"tailrace.storage.v1.EvictedEnd"> & {
  * Use `create(EvictedEndSchema)` to create a new message.
  */
 export const EvictedEndSchema: GenMessage<EvictedEnd> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 34);
+  messageDesc(file_tailrace_storage_v1_storage, 35);
 
 /**
  * Payload of a fence batch.
@@ -1664,7 +1749,7 @@ export type Fence = Message<"tailrace.storage.v1.Fence"> & {
  * Use `create(FenceSchema)` to create a new message.
  */
 export const FenceSchema: GenMessage<Fence> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 35);
+  messageDesc(file_tailrace_storage_v1_storage, 36);
 
 /**
  * Value of a record of `_meta`: one change of the catalogue. A batch holds one.
@@ -1821,6 +1906,14 @@ export type MetaChange = Message<"tailrace.storage.v1.MetaChange"> & {
      */
     value: RetentionResumed;
     case: "retentionResumed";
+  } | {
+    /**
+     * Continues the newest checkpoint, and changes nothing. Needs "packed_streams".
+     *
+     * @generated from field: tailrace.storage.v1.CataloguePage page = 22;
+     */
+    value: CataloguePage;
+    case: "page";
   } | { case: undefined; value?: undefined };
 
   /**
@@ -1843,7 +1936,7 @@ export type MetaChange = Message<"tailrace.storage.v1.MetaChange"> & {
  * Use `create(MetaChangeSchema)` to create a new message.
  */
 export const MetaChangeSchema: GenMessage<MetaChange> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 36);
+  messageDesc(file_tailrace_storage_v1_storage, 37);
 
 /**
  * Everything a replica needs to build batch 0 of a new group, byte for byte. The batch's header is derived from these
@@ -1900,7 +1993,7 @@ export type StreamCreated = Message<"tailrace.storage.v1.StreamCreated"> & {
  * Use `create(StreamCreatedSchema)` to create a new message.
  */
 export const StreamCreatedSchema: GenMessage<StreamCreated> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 37);
+  messageDesc(file_tailrace_storage_v1_storage, 38);
 
 /**
  * Makes a draft visible to clients. It has no effect on any other stream, or on a draft that is being deleted.
@@ -1928,7 +2021,7 @@ export type ForkCompleted = Message<"tailrace.storage.v1.ForkCompleted"> & {
  * Use `create(ForkCompletedSchema)` to create a new message.
  */
 export const ForkCompletedSchema: GenMessage<ForkCompleted> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 38);
+  messageDesc(file_tailrace_storage_v1_storage, 39);
 
 /**
  * Renews streams. It has no effect on a stream that is being deleted.
@@ -1956,7 +2049,7 @@ export type StreamsRenewed = Message<"tailrace.storage.v1.StreamsRenewed"> & {
  * Use `create(StreamsRenewedSchema)` to create a new message.
  */
 export const StreamsRenewedSchema: GenMessage<StreamsRenewed> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 39);
+  messageDesc(file_tailrace_storage_v1_storage, 40);
 
 /**
  * Starts the deletion of streams that have expired.
@@ -1984,7 +2077,7 @@ export type StreamsExpired = Message<"tailrace.storage.v1.StreamsExpired"> & {
  * Use `create(StreamsExpiredSchema)` to create a new message.
  */
 export const StreamsExpiredSchema: GenMessage<StreamsExpired> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 40);
+  messageDesc(file_tailrace_storage_v1_storage, 41);
 
 /**
  * Completes the deletion of a stream.
@@ -2041,7 +2134,7 @@ export type StreamDeleted = Message<"tailrace.storage.v1.StreamDeleted"> & {
  * Use `create(StreamDeletedSchema)` to create a new message.
  */
 export const StreamDeletedSchema: GenMessage<StreamDeleted> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 41);
+  messageDesc(file_tailrace_storage_v1_storage, 42);
 
 /**
  * Starts the deletion of a stream.
@@ -2062,7 +2155,7 @@ export type StreamDeleting = Message<"tailrace.storage.v1.StreamDeleting"> & {
  * Use `create(StreamDeletingSchema)` to create a new message.
  */
 export const StreamDeletingSchema: GenMessage<StreamDeleting> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 42);
+  messageDesc(file_tailrace_storage_v1_storage, 43);
 
 /**
  * New placements of streams.
@@ -2083,7 +2176,7 @@ export type StreamsPlaced = Message<"tailrace.storage.v1.StreamsPlaced"> & {
  * Use `create(StreamsPlacedSchema)` to create a new message.
  */
 export const StreamsPlacedSchema: GenMessage<StreamsPlaced> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 43);
+  messageDesc(file_tailrace_storage_v1_storage, 44);
 
 /**
  * The nodes of one stream.
@@ -2118,7 +2211,7 @@ export type Placement = Message<"tailrace.storage.v1.Placement"> & {
  * Use `create(PlacementSchema)` to create a new message.
  */
 export const PlacementSchema: GenMessage<Placement> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 44);
+  messageDesc(file_tailrace_storage_v1_storage, 45);
 
 /**
  * The nodes that an operator explicitly added to or removed from the voters, regardless of `voters_wanted`. Replaces
@@ -2169,7 +2262,7 @@ export type VotersChosen = Message<"tailrace.storage.v1.VotersChosen"> & {
  * Use `create(VotersChosenSchema)` to create a new message.
  */
 export const VotersChosenSchema: GenMessage<VotersChosen> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 45);
+  messageDesc(file_tailrace_storage_v1_storage, 46);
 
 /**
  * Value of a record in `_consumers` with the key `STREAM_ID/cursor/NAME`.
@@ -2218,7 +2311,7 @@ export type Cursor = Message<"tailrace.storage.v1.Cursor"> & {
  * Use `create(CursorSchema)` to create a new message.
  */
 export const CursorSchema: GenMessage<Cursor> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 46);
+  messageDesc(file_tailrace_storage_v1_storage, 47);
 
 /**
  * Value of a record in `_consumers` with the key `STREAM_ID/group/NAME`.
@@ -2447,7 +2540,7 @@ export type Group = Message<"tailrace.storage.v1.Group"> & {
  * Use `create(GroupSchema)` to create a new message.
  */
 export const GroupSchema: GenMessage<Group> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 47);
+  messageDesc(file_tailrace_storage_v1_storage, 48);
 
 /**
  * The fields of `Group` that decide about its pages. A value of `Group` is much cheaper to read as this message.
@@ -2476,7 +2569,7 @@ export type PagesOwner = Message<"tailrace.storage.v1.PagesOwner"> & {
  * Use `create(PagesOwnerSchema)` to create a new message.
  */
 export const PagesOwnerSchema: GenMessage<PagesOwner> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 48);
+  messageDesc(file_tailrace_storage_v1_storage, 49);
 
 /**
  * All records of one key from `offset` up to the group's `next_offset`. They were never leased.
@@ -2511,7 +2604,7 @@ export type KeyBacklog = Message<"tailrace.storage.v1.KeyBacklog"> & {
  * Use `create(KeyBacklogSchema)` to create a new message.
  */
 export const KeyBacklogSchema: GenMessage<KeyBacklog> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 49);
+  messageDesc(file_tailrace_storage_v1_storage, 50);
 
 /**
  * The caller that set the dead-letter stream of a group.
@@ -2553,7 +2646,7 @@ export type RouteSetter = Message<"tailrace.storage.v1.RouteSetter"> & {
  * Use `create(RouteSetterSchema)` to create a new message.
  */
 export const RouteSetterSchema: GenMessage<RouteSetter> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 50);
+  messageDesc(file_tailrace_storage_v1_storage, 51);
 
 /**
  * Value of a record in `_consumers` with the key `0/subscription/NAME`. Needs "push".
@@ -2756,7 +2849,7 @@ export type Subscription = Message<"tailrace.storage.v1.Subscription"> & {
  * Use `create(SubscriptionSchema)` to create a new message.
  */
 export const SubscriptionSchema: GenMessage<Subscription> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 51);
+  messageDesc(file_tailrace_storage_v1_storage, 52);
 
 /**
  * The secret part of a subscription.
@@ -2798,5 +2891,5 @@ export type PushEndpoint = Message<"tailrace.storage.v1.PushEndpoint"> & {
  * Use `create(PushEndpointSchema)` to create a new message.
  */
 export const PushEndpointSchema: GenMessage<PushEndpoint> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 52);
+  messageDesc(file_tailrace_storage_v1_storage, 53);
 

@@ -11,6 +11,7 @@ import { counted, formatBytes, formatCount } from "../../base/units.ts";
 import { hasTooManyOpen, isDiskFull } from "../../client/common/errors.ts";
 import { backoffMs, patientTriesMax, pause, retryDelays } from "../../client/common/retry.ts";
 import { type Stream, StreamState } from "../../wire/gen/tailrace/v1/stream_pb.ts";
+import { pagesOf } from "../common/connection.ts";
 import { givenCredentials } from "../common/credentials.ts";
 import type { ClientOptions } from "../common/declare.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
@@ -33,6 +34,8 @@ interface CopyOptions extends ClientOptions, SourceFlags {
 
 /** Each holds two reads and a snapshot in memory. */
 const streamsAtOnce = 16;
+/** A single pass lists at most about this many streams ahead. Each takes a few kilobytes until it is complete. */
+const jobsMax = 10_000;
 const pollMinMs = 1_000;
 const pollMaxMs = 10_000;
 const targetListEveryMs = 5_000;
@@ -51,11 +54,14 @@ export async function copy(pattern: string, options: CopyOptions): Promise<numbe
   const retries = new Retries(options.follow === true);
   try {
     if (source) return await new Run(pattern, { source, target, retries }, options).toEnd();
-    const streams = await retries.run(() => listAll(target, pattern));
-    const latest = await concurrently(streams, streamsAtOnce, ({ name }) =>
-      retries.run(() => findTarget(target, name)),
-    );
-    const copies = latest.flatMap((stream) => (stream && originInFence(stream) ? stream : []));
+    const copies: Fenced[] = [];
+    for await (const streams of listed(target, pattern, retries)) {
+      const latest = await concurrently(streams, streamsAtOnce, ({ name }) =>
+        retries.run(() => findTarget(target, name)),
+      );
+      for (const stream of latest)
+        if (stream && originInFence(stream)) copies.push({ name: stream.name, id: stream.id });
+    }
     await release(target, copies, retries);
     await printResult(options, { released: copies.length }, `released ${counted(copies.length, "stream")}`);
     return exitCodes.ok;
@@ -66,13 +72,15 @@ export async function copy(pattern: string, options: CopyOptions): Promise<numbe
   }
 }
 
-async function listAll(side: Side, pattern: string): Promise<Stream[]> {
-  const streams: Stream[] = [];
-  for await (const stream of side.list(pattern)) streams.push(stream);
-  return streams;
+type Fenced = Pick<Stream, "name" | "id">;
+
+/** A failed page is retried by itself, so that a long list needn't start again. */
+async function* listed(side: Side, pattern: string, retries: Retries): AsyncGenerator<Stream[]> {
+  const page = (token: string) => retries.run(() => side.list(pattern, token), { isUrgent: true });
+  for await (const { streams } of pagesOf(page)) yield streams;
 }
 
-async function release(target: Side, copies: readonly Stream[], retries: Retries): Promise<void> {
+async function release(target: Side, copies: readonly Fenced[], retries: Retries): Promise<void> {
   await concurrently(copies, streamsAtOnce, (stream) =>
     retries
       .run(() => setFence(target, stream, new Uint8Array(0)))
@@ -99,6 +107,8 @@ class Run {
   readonly #retries: Retries;
   readonly #context: CopyContext;
   readonly #jobs = new Map<string, Job>();
+  /** What remains of the jobs that a single pass has finished. */
+  readonly #ended = { complete: 0, failed: 0, fenced: [] as Fenced[] };
   #targetListedAtMs = Number.NEGATIVE_INFINITY;
   /** Ends the whole command. */
   #fail: (error: unknown) => void = () => {};
@@ -134,13 +144,11 @@ class Run {
       this.#copyAll().then(resolve, reject);
     }).finally(() => clearInterval(timer));
 
-    const jobs = [...this.#jobs.values()];
-    const failed = jobs.filter(({ stopped }) => stopped).length;
-    const copies = jobs.flatMap(({ copy }) => copy.target ?? []);
+    const { complete, failed, fenced } = this.#ended;
     // If some streams were released, the source could not stay in use until the others are complete.
-    const released = releases && failed === 0 ? copies : [];
+    const released = failed === 0 ? fenced : [];
     await release(target, released, this.#retries);
-    const facts = { streams: jobs.length - failed, ...copied, failed, released: released.length };
+    const facts = { streams: complete, ...copied, failed, released: released.length };
     const text = `copied ${this.#amount()}: ${counted(facts.streams, "stream")} complete, ${formatCount(facts.released)} released`;
     await printResult(this.#options, facts, text);
     if (failed > 0)
@@ -161,19 +169,37 @@ class Run {
     }
     for (let isFirst = true; !this.#retries.ended.aborted; isFirst = false) {
       const beganMs = performance.now();
-      const streams = await this.#retries.run(() => listAll(source, this.#pattern), { isUrgent: true });
-      if (streams.length === 0 && isFirst) {
+      if (follows) await this.#forgetDeletedCopies();
+      const names = new Set<string>();
+      let count = 0;
+      for await (const streams of listed(source, this.#pattern, this.#retries)) {
+        count += streams.length;
+        for (const stream of streams) this.#startIfChanged(stream);
+        if (follows) for (const { name } of streams) names.add(name);
+        else await this.#endJobs(jobsMax);
+      }
+      if (count === 0 && isFirst) {
         const why = `the source has no stream that matches ${this.#pattern}, and that you may view`;
         if (!follows) throw new CommandError(`${why}.`, exitCodes.notFound);
         notice(`${why}. Waiting`);
       }
-      const names = new Set(streams.map(({ name }) => name));
+      if (!follows) return await this.#endJobs(0);
       for (const [name, job] of this.#jobs) if (!names.has(name) && !job.running) this.#jobs.delete(name);
-      if (follows) await this.#forgetDeletedCopies();
-      for (const stream of streams) this.#startIfChanged(stream);
-      if (!follows) return void (await Promise.all([...this.#jobs.values()].map(({ running }) => running)));
       // The source gets as long a rest as the list has taken.
       await pause(Math.min(Math.max(pollMinMs, performance.now() - beganMs), pollMaxMs), this.#retries.ended);
+    }
+  }
+
+  /** Waits for the oldest jobs, until at most `keptCount` are left. */
+  async #endJobs(keptCount: number): Promise<void> {
+    for (const [name, job] of this.#jobs) {
+      if (this.#jobs.size <= keptCount) return;
+      await job.running;
+      // A job whose source was deleted has removed itself.
+      if (!this.#jobs.delete(name)) continue;
+      this.#ended[job.stopped ? "failed" : "complete"] += 1;
+      const { target } = job.copy;
+      if (target && this.#context.releases) this.#ended.fenced.push({ name, id: target.id });
     }
   }
 
@@ -182,11 +208,13 @@ class Run {
     if (performance.now() < this.#targetListedAtMs + targetListEveryMs) return;
     const idle = [...this.#jobs.values()].filter(({ running }) => !running);
     if (idle.length === 0) return;
-    const list = () =>
-      listAll(this.#context.target, this.#pattern).catch((error: unknown) =>
-        hasReason(error, "STREAM_NOT_FOUND") ? [] : Promise.reject(error),
-      );
-    const names = new Set((await this.#retries.run(list, { isUrgent: true })).map(({ name }) => name));
+    const names = new Set<string>();
+    try {
+      for await (const streams of listed(this.#context.target, this.#pattern, this.#retries))
+        for (const { name } of streams) names.add(name);
+    } catch (error) {
+      if (!hasReason(error, "STREAM_NOT_FOUND")) throw error;
+    }
     this.#targetListedAtMs = performance.now();
     for (const job of idle) {
       const { name, target } = job.copy;
@@ -250,8 +278,9 @@ class Run {
     const jobs = [...this.#jobs.values()];
     const behind = jobs.filter(({ running, stopped }) => running && !stopped);
     const left = behind.reduce((sum, { copy, sourceEnd }) => sum + Math.max(Number(sourceEnd - copy.end), 0), 0);
-    const stopped = jobs.filter((job) => job.stopped).length;
-    const streams = `${formatCount(jobs.length - behind.length - stopped)} of ${counted(jobs.length, "stream")} up to date`;
+    const { complete, failed } = this.#ended;
+    const [total, stopped] = [jobs.length + complete + failed, failed + jobs.filter((job) => job.stopped).length];
+    const streams = `${formatCount(total - behind.length - stopped)} of ${counted(total, "stream")} up to date`;
     return `copied ${this.#amount()}, up to ${formatCount(left)} to go: ${streams}${stopped > 0 ? `, ${formatCount(stopped)} stopped` : ""}`;
   }
 }

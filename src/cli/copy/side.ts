@@ -13,7 +13,7 @@ import { Consistency } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { mayHaveToken, tokenInFile, tokenOf } from "../common/bearer-token.ts";
 import { connectToCluster } from "../common/cluster-connection.ts";
-import { type Connection, pagesOf, readCertificates } from "../common/connection.ts";
+import { type Connection, readCertificates } from "../common/connection.ts";
 import { type Credentials, givenCredentials } from "../common/credentials.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { requestExitCode, requestMessage } from "../common/failure.ts";
@@ -53,14 +53,11 @@ export class Side {
     }
   }
 
-  /** The streams of a pattern. This renews no idle lifetime. */
-  async *list(pattern: string): AsyncGenerator<Stream, void> {
-    if (!pattern.endsWith("*")) return yield await this.describe(pattern);
-    const request = { prefix: pattern.slice(0, -1), pageSize: pageStreams };
-    const pages = pagesOf((pageToken) =>
-      this.call(({ streams }, options) => streams.listStreams({ ...request, pageToken }, options).then(unlessStale)),
-    );
-    for await (const { streams } of pages) yield* streams;
+  /** A page of the streams of a pattern. This renews no idle lifetime. */
+  async list(pattern: string, pageToken: string): Promise<{ streams: Stream[]; nextPageToken: string }> {
+    if (!pattern.endsWith("*")) return { streams: [await this.describe(pattern)], nextPageToken: "" };
+    const request = { prefix: pattern.slice(0, -1), pageSize: pageStreams, pageToken };
+    return await this.call(({ streams }, options) => streams.listStreams(request, options).then(unlessStale));
   }
 
   /** A list silently omits the streams that the caller may not view. Undefined if the node can't tell. */

@@ -59,7 +59,11 @@ export async function openTarget(context: CopyContext, source: Stream): Promise<
 }
 
 /** Returns the stream's next offset. */
-export async function setFence(side: Side, { name, id }: Stream, token: Uint8Array): Promise<bigint> {
+export async function setFence(
+  side: Side,
+  { name, id }: Pick<Stream, "name" | "id">,
+  token: Uint8Array,
+): Promise<bigint> {
   return (await side.call(({ log }, options) => log.fence({ stream: name, streamId: id, token }, options))).nextOffset;
 }
 

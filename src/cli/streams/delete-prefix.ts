@@ -30,9 +30,15 @@ export async function deleteStreamsUnder(pattern: string, options: PrefixOptions
   const prefix = prefixOf(pattern);
   exitOnSignals();
   const slow = `still listing ${prefix}*, which needs a majority of the nodes. Nothing is deleted yet: see "tailrace cluster status"`;
-  const timer = setTimeout(() => notice(slow), listingNoticeMs);
-  const planning = withCluster(options.server, (client) => showPlan(client, prefix, options));
-  const total = await planning.finally(() => clearTimeout(timer));
+  const listed = { count: 0, shown: -1 };
+  const timer = setInterval(() => {
+    const { count, shown } = listed;
+    if (count !== shown)
+      notice(count === 0 ? slow : `listed ${counted(count, "stream")} so far. Nothing is deleted yet`);
+    listed.shown = count;
+  }, listingNoticeMs);
+  const planning = withCluster(options.server, (client) => showPlan(client, prefix, options, listed));
+  const total = await planning.finally(() => clearInterval(timer));
   if (options.dryRun) return;
   if (total > 0 && !options.yes) await confirm(total);
   await withCluster(options.server, async (client) => {
@@ -66,28 +72,34 @@ function encodingHint(prefix: string): string {
 }
 
 /** Returns the number of streams. */
-async function showPlan(client: NodeClient, prefix: string, options: PrefixOptions): Promise<number> {
+async function showPlan(
+  client: NodeClient,
+  prefix: string,
+  options: PrefixOptions,
+  listed: { count: number },
+): Promise<number> {
   // The later calls would retry a wrong address for a minute.
   await client.access.getCaller({});
   const names: string[] = [];
   let bytes = 0n;
   for await (const streams of streamsToDelete(client, prefix)) {
     for (const { name, id, archive, storedBytes } of streams) {
-      names.push(name);
+      if (++listed.count <= shownNamesMax) names.push(name);
       bytes += archive?.totalBytes ?? storedBytes;
       if (options.dryRun)
         await printResult(options, { name, id: toPosition(id, "id"), dryRun: true }, `would delete ${name}`);
     }
   }
-  if (names.length === 0) notice(`no stream begins with ${prefix}${encodingHint(prefix)}`);
-  else notice(`${prefix}* has ${counted(names.length, "stream")} with ${formatBytes(Number(bytes))}`);
-  if (!options.dryRun) showNames(names);
-  return names.length;
+  const { count } = listed;
+  if (count === 0) notice(`no stream begins with ${prefix}${encodingHint(prefix)}`);
+  else notice(`${prefix}* has ${counted(count, "stream")} with ${formatBytes(Number(bytes))}`);
+  if (!options.dryRun) showNames(names, count);
+  return count;
 }
 
-function showNames(names: readonly string[]): void {
-  for (const name of names.slice(0, shownNamesMax)) writeError(`  ${name}\n`);
-  if (names.length > shownNamesMax) writeError(`  and ${formatCount(names.length - shownNamesMax)} more\n`);
+function showNames(names: readonly string[], count: number): void {
+  for (const name of names) writeError(`  ${name}\n`);
+  if (count > names.length) writeError(`  and ${formatCount(count - names.length)} more\n`);
 }
 
 async function confirm(total: number): Promise<void> {

@@ -3,15 +3,18 @@
  * (docs/internals/format.md, "Backups"): that a piece is damaged, and that pieces are being removed.
  * @module
  */
+
+import { type BeginStep, unshownStep } from "../model/begin-step.ts";
 import { ArchiveError } from "./archive-error.ts";
-import { type Piece, pieceOf, piecesFolder } from "./pieces.ts";
+import { PieceSet } from "./piece-set.ts";
+import { pieceOf, piecesFolder } from "./pieces.ts";
 import { isDraft, type Listed, type Store } from "./store.ts";
 
 export interface Inventory {
-  /** By key. They exist, are not cold or known to be damaged, and are not being removed. */
-  readonly usable: ReadonlyMap<string, Piece>;
-  /** By key. They have the wrong size, or a restore or check has found them corrupt or missing. */
-  readonly damaged: ReadonlyMap<string, Piece>;
+  /** They exist, are not cold or known to be damaged, and are not being removed. */
+  readonly usable: PieceSet;
+  /** They have the wrong size, or a restore or check has found them corrupt or missing. */
+  readonly damaged: PieceSet;
   /** The keys that have a note of damage, also those below `archive/`. */
   readonly noted: ReadonlySet<string>;
   /** How many pieces are in a cold storage class. */
@@ -22,34 +25,48 @@ export interface Inventory {
 
 export const damagedFolder = "damaged/";
 export const removalsFolder = "removing/";
+/** About a megabyte. */
+const removalKeysMax = 10_000;
 
 /** @param replaced Keys that this process has written again. Their notes of damage are ignored. */
-export async function takeInventory(store: Store, replaced: ReadonlySet<string>): Promise<Inventory> {
+export async function takeInventory(
+  store: Store,
+  replaced: ReadonlySet<string>,
+  step: BeginStep = unshownStep,
+): Promise<Inventory> {
   // Read the removals first: if one ends before it is read, the later listing shows its result.
   const removing = await keysIn(store, await store.list(removalsFolder));
-  const [usable, damaged] = [new Map<string, Piece>(), new Map<string, Piece>()];
+  const [usable, damaged] = [new PieceSet(), new PieceSet()];
   const notes = (await store.list(damagedFolder)).map(({ key }) => key.slice(damagedFolder.length));
   const noted = new Set(notes.filter((key) => !replaced.has(key)));
   for (const key of noted) {
     const piece = pieceOf(key);
-    if (piece !== undefined) damaged.set(key, piece);
+    if (piece !== undefined) damaged.add(piece);
   }
   let coldCount = 0;
-  for (const { key, bytes, isCold } of await store.list(piecesFolder)) {
-    const piece = pieceOf(key);
-    if (piece === undefined) continue;
-    if (piece.bytes !== bytes) damaged.set(key, piece);
-    else if (isCold) coldCount += 1;
-    else if (!damaged.has(key) && !removing.has(key)) usable.set(key, piece);
+  const countListed = step("listing files");
+  for await (const page of store.scan(piecesFolder)) {
+    for (const { key, bytes, isCold } of page) {
+      const piece = pieceOf(key);
+      if (piece === undefined) continue;
+      if (piece.bytes !== bytes) damaged.add(piece);
+      else if (isCold) coldCount += 1;
+      else if (!noted.has(key) && !removing.has(key)) usable.add(piece);
+    }
+    countListed(page.length);
   }
   return { usable, damaged, noted, coldCount, removing };
 }
 
-/** Notes that pieces are about to be removed. Returns the key of the note. */
-export async function announceRemoval(store: Store, keys: readonly string[]): Promise<string> {
-  const key = removalsFolder + crypto.randomUUID();
-  await store.put(key, new TextEncoder().encode(`${keys.join("\n")}\n`));
-  return key;
+/** Notes that pieces are about to be removed. Returns the keys of the notes. */
+export async function announceRemoval(store: Store, keys: readonly string[]): Promise<string[]> {
+  const notes: string[] = [];
+  for (let at = 0; at < keys.length; at += removalKeysMax) {
+    const note = removalsFolder + crypto.randomUUID();
+    await store.put(note, new TextEncoder().encode(`${keys.slice(at, at + removalKeysMax).join("\n")}\n`));
+    notes.push(note);
+  }
+  return notes;
 }
 
 /** The keys that these notes of removal list. */

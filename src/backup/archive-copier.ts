@@ -5,7 +5,7 @@
  */
 import { forgetDamage, type Inventory } from "../archive/inventory.ts";
 import { archiveFolder, objectKeyOf } from "../archive/objects.ts";
-import { piecesFolder } from "../archive/pieces.ts";
+import { pieceOf, piecesFolder } from "../archive/pieces.ts";
 import { sameBytes } from "../base/bytes.ts";
 import { type ArchiveObject, type ArchivePage, objectsOf } from "../model/archive-list.ts";
 import { decodePage } from "../wire/archive-list.ts";
@@ -50,8 +50,9 @@ export class ArchiveCopier {
     const { store, source } = this.#context;
     // An earlier backup may have copied it before it was archived.
     const earlierKey = piecesFolder + objectKeyOf(range.id, piece).slice(archiveFolder.length);
+    const copied = pieceOf(earlierKey);
     const earlier =
-      this.#inventory.usable.has(earlierKey) && (await readArchivedPiece(store, range.id, piece, earlierKey));
+      copied && this.#inventory.usable.has(copied) && (await readArchivedPiece(store, range.id, piece, earlierKey));
     if (earlier instanceof Uint8Array) return earlier;
     const { start, end } = piece;
     const read = await source.piece(range, { startIndex: start.index, endIndex: end.index }, start);

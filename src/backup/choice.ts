@@ -3,7 +3,14 @@
  * @module
  */
 
-import { backupNames, type Manifest, readManifest, type Selection } from "../archive/manifest.ts";
+import {
+  backupNames,
+  type Manifest,
+  readManifest,
+  readSummary,
+  type Selection,
+  type Summary,
+} from "../archive/manifest.ts";
 import type { Store } from "../archive/store.ts";
 import { BackupError, isBackupFailure } from "./backup-error.ts";
 import { checkMatches, flagsOf, isChosen, selectionOf } from "./selection.ts";
@@ -14,8 +21,6 @@ export interface ChoiceOptions extends Partial<Selection> {
   /** Id of the cluster whose newest backup is wanted. */
   readonly cluster?: string;
 }
-
-type Summary = Pick<Manifest, "name" | "clusterId" | "selection">;
 
 /** Returns the manifest with only the chosen logs. Warns if the user may have meant another backup. */
 export async function chooseBackup(
@@ -31,8 +36,7 @@ export async function chooseBackup(
   if (manifest.selection !== undefined) {
     notify(`Backup ${name} has only some of its cluster's streams: it was made with ${flagsOf(manifest.selection)}.`);
   }
-  const streams = manifest.logs.map((log) => log.name);
-  checkMatches(selection, streams, `backup ${name}`);
+  checkMatches(selection, manifest.logs, `backup ${name}`);
   return { ...manifest, logs: manifest.logs.filter((log) => isChosen(selection, log.name)) };
 }
 
@@ -46,8 +50,8 @@ async function newestOf(
   const matches = ({ clusterId }: Summary) => cluster === undefined || clusterId === cluster;
   for (const name of names.toReversed()) {
     try {
-      const manifest = await readManifest(store, name);
-      if (manifest !== undefined) all.push({ name, clusterId: manifest.clusterId, selection: manifest.selection });
+      const summary = await readSummary(store, name);
+      if (summary !== undefined) all.push(summary);
     } catch (error) {
       // A manifest that can't be read matters only if it may be the newest one.
       if (!isBackupFailure(error) || !all.some(matches)) throw error;

@@ -11,12 +11,10 @@ import {
   isStored,
   type Manifest,
   nameAt,
-  piecesOf,
   removeManifest,
   type Selection,
   writeManifest,
 } from "../archive/manifest.ts";
-import { keyOf } from "../archive/pieces.ts";
 import type { Store } from "../archive/store.ts";
 import { present } from "../base/assert.ts";
 import { concurrently } from "../base/concurrently.ts";
@@ -24,7 +22,6 @@ import { counted, hex } from "../base/units.ts";
 import type { Gap } from "../model/archive-list.ts";
 import { branchedMicros } from "../model/branch.ts";
 import { consumersName, metaName } from "../model/stream-name.ts";
-import type { StoredStream } from "../wire/catalogue.ts";
 import { featuresUpTo, firstLevel } from "../wire/features.ts";
 import { BackupError } from "./backup-error.ts";
 import { lastChangeMicros, readCatalogue, readOn } from "./catalogue.ts";
@@ -32,7 +29,7 @@ import type { CopyContext } from "./copy-context.ts";
 import { forEachLog } from "./for-each-log.ts";
 import { type Hold, hasArchived } from "./hold.ts";
 import { LogCopier } from "./log-copier.ts";
-import { type LogRange, type LogSource, NoLeaderError } from "./log-source.ts";
+import { idleLogsMax, type LogRange, NoLeaderError } from "./log-source.ts";
 import { checkMatches, isChosen } from "./selection.ts";
 
 interface Copied {
@@ -42,6 +39,8 @@ interface Copied {
   /** The records that the backup lacks, because their streams no longer list them. */
   readonly gaps: readonly (Gap & { readonly name: string })[];
 }
+
+type NamedId = Pick<LogRange, "id" | "name">;
 
 const rangesAtOnce = 32;
 /** Maximum number of passes over the logs. A further pass is needed if a piece is removed or found damaged meanwhile. */
@@ -73,16 +72,17 @@ export async function createBackup(
 }
 
 /** Writes the manifest, and returns whether it stays. `prune.ts` explains why the pieces are checked after that. */
-async function publish({ store, replaced }: CopyContext, manifest: Manifest, hold: Hold): Promise<boolean> {
+async function publish({ store, replaced, tally }: CopyContext, manifest: Manifest, hold: Hold): Promise<boolean> {
   const { name, logs } = manifest;
-  const hasPieces = ({ usable }: Inventory) => piecesOf(manifest).every((piece) => usable.has(keyOf(piece)));
+  const hasPieces = ({ usable }: Inventory) => logs.every(({ pieces }) => pieces.every((piece) => usable.has(piece)));
   // For pieces, the first check only keeps a manifest that is bound to be withdrawn from ever being visible. For
   // archived objects it is enough, because it follows their hold.
-  const inventory = await takeInventory(store, replaced);
-  const isComplete = hasPieces(inventory) && (await hasArchived(store, logs, inventory.removing));
+  const isComplete = await takeInventory(store, replaced, tally.step).then(
+    (inventory) => hasPieces(inventory) && hasArchived(store, logs, inventory.removing),
+  );
   if (!isComplete || (await backupNames(store)).includes(name)) return false;
-  await hold.beforeRelease(() => writeManifest(store, manifest));
-  if (hasPieces(await takeInventory(store, replaced))) return await isStored(store, manifest);
+  const written = await hold.beforeRelease(() => writeManifest(store, manifest));
+  if (hasPieces(await takeInventory(store, replaced, tally.step))) return await isStored(store, name, written);
   await removeManifest(store, name);
   return false;
 }
@@ -96,8 +96,8 @@ async function copyLogs(
   { name, selection }: Pick<Manifest, "name" | "selection">,
   hold: Hold,
 ): Promise<Copied | undefined> {
-  const { source, store, replaced } = context;
-  const inventory = await takeInventory(store, replaced);
+  const { source, store, replaced, tally } = context;
+  const inventory = await takeInventory(store, replaced, tally.step);
   if (inventory.coldCount > 0) {
     const what = `${store.name} has ${counted(inventory.coldCount, "file")} in a cold storage class, which a restore can't read`;
     context.notify(`${what}. This backup copies those that it needs again. Remove the lifecycle rule that moves them.`);
@@ -113,11 +113,12 @@ async function copyLogs(
   const { seen, damage } = await readCatalogue(store, meta);
   for (const { key, fault } of damage) await noteDamage(store, key, fault);
   if (damage.length > 0 || seen.lacksPages) return undefined;
-  const all = [...seen.catalogue.values()].filter(({ isDeleting, fork }) => !isDeleting && !fork?.isDraft);
-  const names = all.map(({ creation }) => creation.name);
-  checkMatches(selection, names, "the cluster");
-  const streams = all.filter(({ creation: { name } }) => name !== consumersName && isChosen(selection, name));
-  const ranges = await rangesOf(source, streams);
+  const all: NamedId[] = [];
+  for (const { id, creation, isDeleting, fork } of seen.catalogue.values())
+    if (!isDeleting && !fork?.isDraft) all.push({ id, name: creation.name });
+  checkMatches(selection, all, "the cluster");
+  const streams = all.filter(({ name }) => name !== consumersName && isChosen(selection, name));
+  const ranges = await rangesOf(context, streams, seen.features.has("many_streams"));
   const clusterId = hex(present(seen.clusterId, "the catalogue has no cluster id"));
   // The cluster may have begun to use its archive after the catalogue was copied.
   const ids = { clusterId, archiveId: seen.archiveId ? hex(seen.archiveId) : clusterId };
@@ -126,6 +127,7 @@ async function copyLogs(
     ranges,
     (range) => (range?.archived ? Number.POSITIVE_INFINITY : (range?.bytes ?? 0)),
     (range) => copier.copy(range),
+    tally.step("copying streams", ranges.length),
   );
   // A copy that a trim has overtaken has a later range.
   if (!(await hold.set(copies, ids))) return undefined;
@@ -149,18 +151,34 @@ async function copyLogs(
   return hasBranched ? undefined : { manifest, streamIds, gaps };
 }
 
-/** @throws {NoLeaderError} Names all streams without a leader, so that one `--exclude` is enough. */
-async function rangesOf(source: LogSource, streams: readonly StoredStream[]): Promise<(LogRange | undefined)[]> {
+/**
+ * @param mayBeDormant Otherwise each stream has a leader anyway.
+ * @throws {NoLeaderError} Names all streams without a leader, so that one `--exclude` is enough.
+ */
+async function rangesOf(
+  { source, tally }: CopyContext,
+  streams: readonly NamedId[],
+  mayBeDormant: boolean,
+): Promise<(LogRange | undefined)[]> {
   const leaderless: string[] = [];
-  const ranges = await concurrently(streams, rangesAtOnce, async ({ id, creation: { name } }) => {
-    try {
-      return await source.rangeOf(name, id, leaderless.length === 0);
-    } catch (error) {
-      if (!(error instanceof NoLeaderError)) throw error;
-      leaderless.push(name);
-      return undefined;
-    }
-  });
+  const ranges: (LogRange | undefined)[] = [];
+  const countDone = tally.step("finding the ends of streams", streams.length);
+  for (let at = 0; at < streams.length; at += idleLogsMax) {
+    const page = streams.slice(at, at + idleLogsMax);
+    const idleLogs = mayBeDormant ? await source.idleLogs(page.map(({ id }) => id)) : undefined;
+    const found = await concurrently(page, rangesAtOnce, async ({ id, name }) => {
+      try {
+        return await source.rangeOf(name, id, { isPatient: leaderless.length === 0, idle: idleLogs?.get(id) });
+      } catch (error) {
+        if (!(error instanceof NoLeaderError)) throw error;
+        leaderless.push(name);
+        return undefined;
+      } finally {
+        countDone();
+      }
+    });
+    ranges.push(...found);
+  }
   if (leaderless.length > 0) throw new NoLeaderError(leaderless.sort());
   return ranges;
 }

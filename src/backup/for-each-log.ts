@@ -11,12 +11,14 @@ export async function forEachLog<T, R>(
   logs: readonly T[],
   bytesOf: (log: T) => number,
   work: (log: T) => Promise<R>,
+  countDone: () => void = () => {},
 ): Promise<R[]> {
   const results = new Array<R>(logs.length);
   for (const isSmall of [false, true]) {
-    const chosen = [...logs.entries()].filter(([, log]) => bytesOf(log) <= smallLogMaxBytes === isSmall);
-    await concurrently(chosen, isSmall ? smallLogsAtOnce : largeLogsAtOnce, async ([i, log]) => {
-      results[i] = await work(log);
+    const chosen = logs.flatMap((log, i) => (bytesOf(log) <= smallLogMaxBytes === isSmall ? i : []));
+    await concurrently(chosen, isSmall ? smallLogsAtOnce : largeLogsAtOnce, async (i) => {
+      results[i] = await work(logs[i] as T);
+      countDone();
     });
   }
   return results;

@@ -50,11 +50,11 @@ export class Hold {
   }
 
   /** Runs a write that must not follow the release: that of the hold itself, or of the manifest that relies on it. */
-  async beforeRelease(write: () => Promise<void>): Promise<void> {
+  async beforeRelease<T>(write: () => Promise<T>): Promise<T> {
     this.#stopped.throwIfAborted();
     const written = write();
     this.#writing = written.catch(() => {});
-    await written;
+    return await written;
   }
 
   /** Removes the hold, unless its backup is complete. Returns false if the store has failed. */

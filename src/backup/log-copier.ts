@@ -7,6 +7,7 @@
 
 import { forgetDamage, type Inventory } from "../archive/inventory.ts";
 import type { CopiedLog } from "../archive/manifest.ts";
+import type { PieceSet } from "../archive/piece-set.ts";
 import { isWhole, keyOf, type Piece, pieceBetween } from "../archive/pieces.ts";
 import { present } from "../base/assert.ts";
 import { joinBytes } from "../base/bytes.ts";
@@ -27,8 +28,8 @@ export class LogCopier {
   readonly #context: CopyContext;
   readonly #source: LogSource;
   readonly #archive: ArchiveCopier;
-  readonly #stored: PiecesByStart;
-  readonly #damaged: PiecesByStart;
+  readonly #stored: PieceSet;
+  readonly #damaged: PieceSet;
   readonly #removing: ReadonlySet<string>;
 
   constructor(context: CopyContext, inventory: Inventory) {
@@ -36,8 +37,8 @@ export class LogCopier {
     this.#archive = new ArchiveCopier(context, inventory);
     this.#context = context;
     this.#source = context.source;
-    this.#stored = new PiecesByStart(usable.values());
-    this.#damaged = new PiecesByStart(damaged.values());
+    this.#stored = usable;
+    this.#damaged = damaged;
     this.#removing = removing;
   }
 
@@ -70,7 +71,7 @@ export class LogCopier {
   /** Writes the damaged pieces again, if the cluster has their batches. Earlier backups may be their only users. */
   async #repair(range: LogRange): Promise<void> {
     for (const piece of this.#damaged.of(range.id)) {
-      if (piece.endIndex > range.endIndex || this.#removing.has(keyOf(piece))) continue;
+      if (!this.#damaged.has(piece) || piece.endIndex > range.endIndex || this.#removing.has(keyOf(piece))) continue;
       const bytes = await this.#bytesOf(range, piece).catch((error: unknown) => {
         if (isBackupFailure(error) || toRequestError(error).reason !== "BELOW_LOG_START") throw error;
       });
@@ -110,7 +111,7 @@ export class LogCopier {
       }
       if (reached() === storedEnd && storedEnd < endIndex) await copyUpTo(storedEnd + 1);
     }
-    if (pieces.length > 0 && pieces.at(-1)?.endDigest !== hex(range.digest))
+    if (pieces.length > 0 && pieces.at(-1)?.endDigest !== range.digest)
       throw changed(range, "its last digest has changed");
     return { id, name, nextOffset: range.nextOffset ?? known?.offset ?? 0, pieces, archived };
   }
@@ -124,8 +125,7 @@ export class LogCopier {
       const pieces = this.#chain(range, previous);
       const last = pieces.at(-1);
       // Most logs haven't changed since the last backup, and need no further request.
-      if (last === undefined || (range.nextOffset !== undefined && last.endDigest === hex(range.digest)))
-        return { pieces };
+      if (last === undefined || (range.nextOffset !== undefined && last.endDigest === range.digest)) return { pieces };
       const end = await this.#source.positionAt(range, last.endIndex);
       if (end !== undefined && hex(end.digest) === last.endDigest) return { pieces, end };
       // The last piece is from another cluster, or has batches that this cluster has lost. Search again without it.
@@ -191,51 +191,9 @@ export class LogCopier {
     await store.put(key, bytes);
     this.#stored.add(piece);
     tally.add(bytes.length, records);
-    const damaged = this.#damaged.at(piece.streamId, piece.startIndex).find((other) => keyOf(other) === key);
-    if (damaged === undefined) return;
-    this.#damaged.delete(damaged);
+    if (!this.#damaged.has(piece)) return;
+    this.#damaged.delete(piece);
     replaced.add(key);
     await forgetDamage(store, key);
-  }
-}
-
-/** Pieces by their stream and their first index. */
-class PiecesByStart {
-  readonly #streams = new Map<number, Map<number, Piece[]>>();
-
-  constructor(pieces: Iterable<Piece>) {
-    for (const piece of pieces) this.add(piece);
-  }
-
-  add(piece: Piece): void {
-    const longestFirst = (a: Piece, b: Piece) => b.endIndex - a.endIndex;
-    this.#set(piece, [...this.at(piece.streamId, piece.startIndex), piece].sort(longestFirst));
-  }
-
-  delete(piece: Piece): void {
-    this.#set(
-      piece,
-      this.at(piece.streamId, piece.startIndex).filter((other) => other !== piece),
-    );
-  }
-
-  /** The longest piece is first, because it has replaced the others. */
-  at(streamId: number, index: number): readonly Piece[] {
-    return this.#streams.get(streamId)?.get(index) ?? [];
-  }
-
-  of(streamId: number): Piece[] {
-    return [...(this.#streams.get(streamId)?.values() ?? [])].flat();
-  }
-
-  /** Both indexes are exclusive. */
-  beginsBetween(streamId: number, afterIndex: number, belowIndex: number): boolean {
-    for (const index of this.#streams.get(streamId)?.keys() ?? [])
-      if (afterIndex < index && index < belowIndex) return true;
-    return false;
-  }
-
-  #set({ streamId, startIndex }: Piece, pieces: Piece[]): void {
-    this.#streams.set(streamId, (this.#streams.get(streamId) ?? new Map<number, Piece[]>()).set(startIndex, pieces));
   }
 }

@@ -12,7 +12,7 @@ const range: LogRange = {
   name: "orders",
   startIndex: 0,
   endIndex: 9,
-  digest: new Uint8Array(32),
+  digest: "00".repeat(32),
   nextOffset: 9,
   bytes: 900,
   segmentIndexes: [0],

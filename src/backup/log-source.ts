@@ -8,7 +8,7 @@ import { verifiedPage } from "../archive/objects.ts";
 import { type Verified, verified } from "../archive/pieces.ts";
 import { backoffMs, pause } from "../base/backoff.ts";
 import { joinBytes } from "../base/bytes.ts";
-import { formatCount } from "../base/units.ts";
+import { formatCount, hex } from "../base/units.ts";
 import { defaultTriesMax, whenAdmitted, whenAnswered } from "../client/common/retry.ts";
 import { type NodeClient, toRequestError } from "../client/index.ts";
 import { systemHash } from "../host/hash.ts";
@@ -18,6 +18,7 @@ import type { LogPosition } from "../log/state/types.ts";
 import { type ArchiveList, type ArchiveObject, endOf, type Gap } from "../model/archive-list.ts";
 import { consumersName, metaName } from "../model/stream-name.ts";
 import { decodeList } from "../wire/archive-list.ts";
+import type { IdleLog } from "../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, optionalPosition, toPosition } from "../wire/position.ts";
 import { BackupError } from "./backup-error.ts";
 import type { SegmentedRange } from "./copy-plan.ts";
@@ -28,7 +29,8 @@ export interface LogRange extends SegmentedRange {
   readonly name: string;
   /** The checkpoint at which the copy begins: the end of `archived`, or the first batch on the disk. */
   readonly startIndex: number;
-  readonly digest: Uint8Array;
+  /** Hexadecimal. */
+  readonly digest: string;
   /** Undefined if the node is of an earlier version. */
   readonly nextOffset: number | undefined;
   /** Approximate. Infinite if the node is of an earlier version. */
@@ -46,6 +48,9 @@ const answerMaxMs = 60_000;
 const probeMaxMs = 5_000;
 /** Maximum number of streams that an error names. */
 const namesShownMax = 100;
+/** The limit of ListIdleLogs. */
+export const idleLogsMax = 1_000;
+const firstSegmentOnly = [0];
 
 /** No leader of a stream has answered. */
 export class NoLeaderError extends BackupError {
@@ -73,11 +78,21 @@ export class LogSource {
   /**
    * Fetches a log's range, which includes all appends that were acknowledged before the call. Undefined if the stream
    * doesn't exist.
-   * @param isPatient If false, it doesn't wait for a leader.
+   * @param options.isPatient If false, it doesn't wait for a leader.
+   * @param options.idle The stream's entry in `idleLogs`. The range may then be as old as that call.
    * @throws {NoLeaderError}
    */
-  async rangeOf(name: string, id?: number, isPatient = true): Promise<LogRange | undefined> {
-    const request = { name, ...(id === undefined ? {} : { streamId: fromPosition(id) }) };
+  async rangeOf(
+    name: string,
+    id?: number,
+    { isPatient = true, idle }: RangeOptions = {},
+  ): Promise<LogRange | undefined> {
+    if (idle?.onlySegmentBytes) return rangeOfOneSegment(name, idle);
+    const request = {
+      name,
+      ...(id === undefined ? {} : { streamId: fromPosition(id) }),
+      ...(idle && { idleDigest: idle.digest }),
+    };
     const response = await this.#readLog(request, { isPatient }).catch(unlessDeleted);
     if (response === undefined) return undefined;
     const archived = response.archiveList.length === 0 ? undefined : decodeList(response.archiveList);
@@ -88,8 +103,7 @@ export class LogSource {
       name,
       startIndex: Math.max(toPosition(response.baseIndex, "base_index"), archived ? endOf(archived).index : 0),
       endIndex: toPosition(response.endIndex, "end_index"),
-      // A copy, or each range would keep the buffer of its response.
-      digest: Uint8Array.from(response.digest),
+      digest: hex(response.digest),
       nextOffset: optionalPosition(response.nextOffset, "next_offset"),
       bytes: Number(response.storedBytes ?? Number.POSITIVE_INFINITY),
       segmentIndexes: response.segmentIndexes.map((index) => toPosition(index, "segment_indexes")),
@@ -97,6 +111,15 @@ export class LogSource {
       archived,
       ...(startOffset < endOffset && { gap: { startOffset, endOffset } }),
     };
+  }
+
+  /** The ends of the streams that need no leader, by id. They include all appends that were acknowledged before the call. */
+  async idleLogs(ids: readonly number[]): Promise<ReadonlyMap<number, IdleLog>> {
+    const call = () =>
+      this.#client.streams.listIdleLogs({ streamIds: ids.map(fromPosition) }, { timeoutMs: answerMaxMs });
+    // The node may be of an earlier version. ReadLog does without this call, and reports any lasting failure.
+    const { logs } = await whenAdmitted(call).catch(() => ({ logs: [] }));
+    return new Map(logs.map((log) => [toPosition(log.streamId, "stream_id"), log]));
   }
 
   /** The position before the batch at `index`. Undefined if the response is invalid. */
@@ -186,6 +209,28 @@ export class LogSource {
 interface Indexes {
   readonly startIndex: number;
   readonly endIndex: number;
+}
+
+interface RangeOptions {
+  readonly isPatient?: boolean;
+  readonly idle?: IdleLog | undefined;
+}
+
+/** Only sealed segments are archived, so such a log has no archived part and no gap. */
+function rangeOfOneSegment(name: string, log: IdleLog): LogRange {
+  const bytes = toPosition(log.onlySegmentBytes, "only_segment_bytes");
+  return {
+    id: toPosition(log.streamId, "stream_id"),
+    name,
+    startIndex: 0,
+    endIndex: toPosition(log.endIndex, "end_index"),
+    digest: hex(log.digest),
+    nextOffset: toPosition(log.nextOffset, "next_offset"),
+    bytes,
+    segmentIndexes: firstSegmentOnly,
+    lastSegmentBytes: bytes,
+    archived: undefined,
+  };
 }
 
 export function unlessDeleted(error: unknown): undefined {

@@ -90,6 +90,8 @@ export async function writeLog(disk: Disk, dataFolder: string, source: Source): 
   for (const name of others) await disk.remove(`${folder}/${name}`);
   for (const name of [folder, `${dataFolder}/groups/${group}`]) await disk.syncFolder(name);
 
+  // The digest may be a view of the last piece, which would then stay in memory.
+  position = { ...position, digest: Uint8Array.from(position.digest) };
   const first = present(base, "the log has no piece");
   const state = {
     vote: { term: position.term },

@@ -9,12 +9,13 @@
  * @module
  */
 
-import { HeldRanges, holdsFolder, readHolds, removeHold } from "../archive/holds.ts";
+import { HeldRanges, holdsFolder, readHolds } from "../archive/holds.ts";
 import { announceRemoval, damagedFolder, keysIn, noteDamage, removalsFolder } from "../archive/inventory.ts";
 import {
   backupNames,
   bytesOf,
   type Manifest,
+  partsFolder,
   piecesOf,
   readManifest,
   removeManifest,
@@ -27,6 +28,7 @@ import { isDraft, type Listed, type Store } from "../archive/store.ts";
 import { UnreadableError } from "../archive/unreadable-error.ts";
 import { concurrently } from "../base/concurrently.ts";
 import { keptStartOf } from "../model/archive-list.ts";
+import { type BeginStep, unshownStep } from "../model/begin-step.ts";
 import { metaGroup } from "../offline/check/streams-seen.ts";
 import { piecesOf as archivedPiecesOf, archivedRangesOf, readArchivedPiece } from "./archived-part.ts";
 import { BackupError } from "./backup-error.ts";
@@ -38,7 +40,7 @@ const dayMs = 86_400_000;
 const abandonedAfterMs = 7 * dayMs;
 /** A prune removes nothing after this time, which is long before its announcement counts as abandoned. */
 const pruneMaxMs = dayMs;
-const removalsAtOnce = 4;
+const removalsAtOnce = 16;
 
 interface PruneOptions {
   /** The backup that this process has just made. It is always kept, even if a wrong clock gave it an early name. */
@@ -51,6 +53,7 @@ interface PruneOptions {
    */
   readonly earlier: readonly string[];
   readonly keep: number;
+  readonly step?: BeginStep;
 }
 
 /** Names of backups. */
@@ -62,19 +65,20 @@ interface Pruned {
 
 /** Removes the oldest backups of the same cluster and streams, and unused pieces. */
 export async function prune(store: Store, options: PruneOptions): Promise<Pruned> {
-  const { newest, earlier, keep } = options;
+  const { newest, earlier, keep, step = unshownStep } = options;
   const deadlineMs = Date.now() + pruneMaxMs;
-  const removeAll = (keys: Iterable<string>) =>
+  const removeAll = (keys: Iterable<string>, countDone = () => {}) =>
     concurrently([...keys], removalsAtOnce, async (key) => {
       if (Date.now() > deadlineMs) throw tooSlow(store);
       await store.remove(key);
+      countDone();
     });
   const [keptNames, archived] = [new Set<string>(), new HeldRanges()];
   const removed: string[] = [];
   const [needed, released] = [new Set<string>(), new Set<string>()];
   const cold: string[] = [];
   let kept = 1;
-  for await (const manifest of manifestsIn(store, cold)) {
+  for await (const manifest of manifestsIn(store, step, cold)) {
     const isAlike =
       manifest.clusterId === newest.clusterId && flagsOf(manifest.selection) === flagsOf(newest.selection);
     const isOld = isAlike && manifest.name !== newest.name && earlier.includes(manifest.name) && ++kept > keep;
@@ -90,27 +94,33 @@ export async function prune(store: Store, options: PruneOptions): Promise<Pruned
   const removals = await store.list(removalsFolder);
   // Finish the work of a prune that was interrupted.
   for (const key of await keysIn(store, removals)) released.add(key);
-  const objects = await store.list(piecesFolder);
-  const unneeded = new Set(
-    objects
-      .filter(({ key }) => (pieceOf(key) !== undefined || isDraft(key)) && !needed.has(key))
-      .filter((object) => released.has(object.key) || isAbandoned(object))
-      .map(({ key }) => key),
-  );
+  const [unneeded, remaining] = [new Set<string>(), new Set<string>()];
+  const countListed = step("listing files");
+  for await (const page of store.scan(piecesFolder)) {
+    for (const object of page) {
+      const { key } = object;
+      if (needed.has(key)) continue;
+      const isOurs = pieceOf(key) !== undefined || isDraft(key);
+      (isOurs && (released.has(key) || isAbandoned(object)) ? unneeded : remaining).add(key);
+    }
+    countListed(page.length);
+  }
 
   await verifyReplacements(store, newest, unneeded);
-  const announcement = unneeded.size === 0 || cold.length > 0 ? undefined : await announceRemoval(store, [...unneeded]);
+  const announcements = cold.length > 0 ? [] : await announceRemoval(store, [...unneeded]);
   for (const name of removed) await removeManifest(store, name);
-  if (announcement !== undefined) {
-    for await (const manifest of manifestsIn(store))
-      for (const piece of piecesOf(manifest)) unneeded.delete(keyOf(piece));
-    await removeAll(unneeded);
-    await store.remove(announcement);
+  if (announcements.length > 0) {
+    for await (const manifest of manifestsIn(store, step))
+      for (const key of piecesOf(manifest).map(keyOf)) if (unneeded.delete(key)) remaining.add(key);
+    await removeAll(unneeded, step("removing files", unneeded.size));
+    for (const key of announcements) await store.remove(key);
   }
-  for (const hold of await store.list(holdsFolder)) {
-    const name = hold.key.slice(holdsFolder.length);
-    if (removed.includes(name) || (!keptNames.has(name) && !cold.includes(name) && isAbandoned(hold)))
-      await removeHold(store, name);
+  // The hold and the parts of a backup are written before its manifest.
+  for (const folder of [holdsFolder, partsFolder]) {
+    const isLeft = (object: Listed, [name = ""] = object.key.slice(folder.length).split("/")) =>
+      removed.includes(name) || (!keptNames.has(name) && !cold.includes(name) && isAbandoned(object));
+    const left = (await store.list(folder)).filter((object) => isLeft(object));
+    await concurrently(left, removalsAtOnce, ({ key }) => store.remove(key));
   }
   if (cold.length > 0) return { removed, cold };
   const isObsolete = obsoleteFor(options);
@@ -119,9 +129,8 @@ export async function prune(store: Store, options: PruneOptions): Promise<Pruned
     return range ? isObsolete(range) && !archived.has(range) : isDraft(object.key) && isAbandoned(object);
   });
   // The note of a damaged piece stays as long as the piece does, or a later backup would use the piece.
-  const remaining = new Set([...needed, ...objects.map(({ key }) => key).filter((key) => !unneeded.has(key))]);
   const remains = (key: string, range = rangeOfKey(key)) =>
-    range ? archived.has(range) || !isObsolete(range) : remaining.has(key);
+    range ? archived.has(range) || !isObsolete(range) : needed.has(key) || remaining.has(key);
   const notes = (await store.list(damagedFolder)).filter(
     ({ key }) => !isDraft(key) && !remains(key.slice(damagedFolder.length)),
   );
@@ -203,23 +212,26 @@ async function pruneCopy(
   for await (const page of store.scan(archiveFolder)) {
     const keys = page.flatMap((object) => (isUnneeded(object) && !isHeld(object.key) ? object.key : []));
     if (keys.length === 0) continue;
-    const announcement = await announceRemoval(store, keys);
+    const announcements = await announceRemoval(store, keys);
     held = await readHolds(store);
     const isStillCopy = await isCopy();
     if (isStillCopy) await removeAll(keys.filter((key) => !isHeld(key)));
-    await store.remove(announcement);
+    for (const key of announcements) await store.remove(key);
     if (!isStillCopy) return;
   }
 }
 
 /** All manifests, the newest first. @param cold Receives the names of cold ones, which are errors otherwise. */
-async function* manifestsIn(store: Store, cold?: string[]): AsyncGenerator<Manifest> {
-  for (const name of (await backupNames(store)).reverse()) {
+async function* manifestsIn(store: Store, step: BeginStep, cold?: string[]): AsyncGenerator<Manifest> {
+  const names = (await backupNames(store)).reverse();
+  const countDone = step("reading manifests", names.length);
+  for (const name of names) {
     const manifest = await readManifest(store, name).catch((error: unknown) => {
       if (cold === undefined || !(error instanceof UnreadableError) || !error.isCold) throw error;
       cold.unshift(name);
     });
     if (manifest !== undefined) yield manifest;
+    countDone();
   }
 }
 

@@ -121,13 +121,14 @@ export async function restoreLogs(
   const listedPieces = archivedRangesOf(logs).length === 0 ? undefined : await listArchive(source);
   const context = { ...source, disk, clock, folder, seen, tally, listed: listedPieces };
   const others = logs.filter(({ name }) => name !== consumersName);
-  const results = await forEachLog(others, bytesOf, (log) => restoreLog(context, log, new Map()));
+  const countDone = tally.step("restoring streams", others.length);
+  const results = await forEachLog(others, bytesOf, (log) => restoreLog(context, log, new Map()), countDone);
   // `_consumers` comes last, because its cursors depend on where the other streams end.
   // A log that keeps its close has lost no record. A subscription that has delivered the close is one beyond its end.
   const open = results.filter(({ isClosed }) => !isClosed);
   const ends = new Map(open.map(({ log }) => [log.id, log.nextOffset]));
   for (const log of logs) if (log.name === consumersName) results.push(await restoreLog(context, log, ends));
-  damaged.push(...results.flatMap((result) => result.damaged ?? []));
+  for (const result of results) if (result.damaged) damaged.push(result.damaged);
   if (damaged.length > 0) await reportFiles(store, manifest, damaged, source.notify);
 
   const placed = results.flatMap((result) => result.placed ?? []);

@@ -28,9 +28,13 @@ export function isChosen(selection: Selection | undefined, name: string): boolea
  * Checks that each pattern of `--streams` matches a stream, so that a misspelt name doesn't pass for a success.
  * @param holder What has the streams, such as "the cluster".
  */
-export function checkMatches(selection: Selection | undefined, names: readonly string[], holder: string): void {
+export function checkMatches(
+  selection: Selection | undefined,
+  streams: readonly { readonly name: string }[],
+  holder: string,
+): void {
   const unmatched = selection?.streams.find(
-    (pattern) => pattern !== "*" && !names.some((name) => coversStream(pattern, name)),
+    (pattern) => pattern !== "*" && !streams.some(({ name }) => coversStream(pattern, name)),
   );
   if (unmatched === undefined) return;
   throw new BackupError(`No stream of ${holder} matches "${unmatched}". Correct --streams.`, "notFound");

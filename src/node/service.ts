@@ -9,6 +9,7 @@ import { FullDiskWatch } from "../log/disk/full-disk-watch.ts";
 import { Scrubber } from "../log/scrubber.ts";
 import type { DataFolder } from "../log/state/types.ts";
 import type { ClusterView } from "../routing/cluster-view.ts";
+import { askIdleLogs, IdleLogs } from "../routing/idle-logs.ts";
 import { StandaloneCluster } from "../server/api/standalone-cluster.ts";
 import { registerArchiveMetrics, registerMissingArchive } from "../server/service/metrics/archive-metrics.ts";
 import { registerConsumerMetrics } from "../server/service/metrics/consumer-metrics.ts";
@@ -76,6 +77,7 @@ export function startService(context: NodeContext, ports: Ports, storage: Storag
     streams,
     served,
     view,
+    idleLogs: idleLogsOf(folder, guarded, view),
     notReadyFor: () => missingCluster ?? cluster?.notReadyFor() ?? behind(),
     health() {
       const health = servingHealth(folder, cluster?.degradedFor() ?? nearLimit(streams, limits));
@@ -168,6 +170,20 @@ function standaloneView(
     streams,
     health,
     archive,
+  });
+}
+
+function idleLogsOf(folder: DataFolder, { streams, routing }: GuardedStreams, { peers }: ClusterView): IdleLogs {
+  return new IdleLogs({
+    self: folder.nodeId,
+    folder,
+    driver: routing?.driver,
+    nodesOf(id) {
+      const entry = streams.catalogue.peek(id);
+      return entry?.isDeleting ? undefined : entry?.nodes;
+    },
+    ask: async (node, ids, requester) =>
+      peers && routing?.membership.isAlive(node) ? await askIdleLogs(peers, node, ids, requester) : [],
   });
 }
 

@@ -6,6 +6,7 @@
 import { assert } from "../base/assert.ts";
 import type { DataFolder } from "../log/state/types.ts";
 import type { ClusterView, ServerHealth } from "../routing/cluster-view.ts";
+import type { IdleLogs } from "../routing/idle-logs.ts";
 import type { ServedStream } from "../routing/served-stream.ts";
 import type { NodeState } from "../server/service/context.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
@@ -22,6 +23,7 @@ export interface Serving {
   /** The streams that clients see, on whichever nodes they are. */
   readonly served: Streams<ServedStream>;
   readonly view: ClusterView;
+  readonly idleLogs: IdleLogs;
   readonly notReadyFor: () => string | undefined;
   readonly health: () => ServerHealth;
   readonly elsewhere: () => string;
@@ -47,6 +49,7 @@ export class NodeStatus {
       kind: "serving",
       streams: serving.served,
       cluster: serving.view,
+      idleLogs: serving.idleLogs,
       notReadyFor: ({ excludesStopping = false } = {}) =>
         this.#isStopping && !excludesStopping ? "the node is stopping" : serving.notReadyFor(),
       degradedFor: () => {

@@ -76,16 +76,14 @@ async function backUpAndPrune(place: string, options: BackupOptions, newHold: Ne
   }
   await checkArchiveUser(place);
   const earlier = await backupNames(store);
+  const shown = { isQuiet: json === true };
   const copy = (client: NodeClient) =>
-    withProgress(
-      async (tally) => {
-        const source = new LogSource(client, notice);
-        const context = { source, store, tally, notify: notice, replaced: new Set<string>() };
-        const copied = await createBackup(context, selection, newHold);
-        return { ...copied, copiedBytes: tally.bytes, replaced: [...context.replaced] };
-      },
-      { isQuiet: json === true },
-    );
+    withProgress(async (tally) => {
+      const source = new LogSource(client, notice);
+      const context = { source, store, tally, notify: notice, replaced: new Set<string>() };
+      const copied = await createBackup(context, selection, newHold);
+      return { ...copied, copiedBytes: tally.bytes, replaced: [...context.replaced] };
+    }, shown);
   const { manifest, streamIds, gaps, copiedBytes, replaced } = await withCluster(server, copy, { discovers: true });
   if (metricsFile !== undefined) await recordSuccess(metricsFile, labels, new Date());
   const print = (line: string) => standardOutput().write(`${line}\n`);
@@ -102,7 +100,9 @@ async function backUpAndPrune(place: string, options: BackupOptions, newHold: Ne
     );
   }
   const { removed = [], cold = [] } =
-    keep === undefined ? {} : await prune(store, { newest: manifest, streamIds, earlier, keep });
+    keep === undefined
+      ? {}
+      : await withProgress(({ step }) => prune(store, { newest: manifest, streamIds, earlier, keep, step }), shown);
   if (cold.length > 0) {
     const what = `${place} has ${counted(cold.length, "manifest")} in a cold storage class, beginning with backups/${cold[0]}.json`;
     notice(

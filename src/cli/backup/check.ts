@@ -36,12 +36,20 @@ export async function checkBackup(place: string, options: CheckOptions): Promise
   const store = openStore(place);
   const manifest = await chooseBackup(store, options, notice);
   const totalBytesOf = (log: CopiedLog) => bytesOf(log) + (log.archived ? keptBytesOf(log.archived) : 0);
-  const { surveys, bytes } = await withProgress(async (tally) => {
-    const surveys = await forEachLog(manifest.logs, totalBytesOf, (log) => checkLog(store, log, tally));
-    return { surveys, bytes: tally.bytes };
+  const { damaged, bytes } = await withProgress(async (tally) => {
+    const check = async (log: CopiedLog) => {
+      const survey = await checkLog(store, log, tally);
+      return allDamageOf(survey).length > 0 ? survey : undefined;
+    };
+    const countDone = tally.step("checking streams", manifest.logs.length);
+    const surveys = await forEachLog(manifest.logs, totalBytesOf, check, countDone);
+    return { damaged: surveys.filter((survey) => survey !== undefined), bytes: tally.bytes };
   });
-  const damaged = surveys.filter((survey) => allDamageOf(survey).length > 0);
-  const facts = { ...jsonOf(manifest), checkedBytes: bytes, damaged: damageJson(damaged, options.part) };
+  const facts = {
+    ...(options.json && jsonOf(manifest)),
+    checkedBytes: bytes,
+    damaged: damageJson(damaged, options.part),
+  };
   if (options.savePlan !== undefined) {
     // A backup that is only cold, or was just removed, must not be given up.
     if (damaged.length > 0) await reportFiles(store, manifest, damaged, notice);

@@ -3,14 +3,15 @@
  * @module
  */
 import { holdNames, holdsFolder } from "../../archive/holds.ts";
-import { backupNames, readManifest, streamsOf } from "../../archive/manifest.ts";
+import { backupNames, readManifest, readSummary } from "../../archive/manifest.ts";
 import type { Store } from "../../archive/store.ts";
+import { isBackupFailure } from "../../backup/backup-error.ts";
 import { noBackup } from "../../backup/choice.ts";
 import { flagsOf } from "../../backup/selection.ts";
 import type { ClientOptions } from "../common/declare.ts";
 import { exitCodes, isExplained } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
-import { printResults } from "../common/output.ts";
+import { printResult } from "../common/output.ts";
 import { columns } from "../common/table.ts";
 import { jsonOf } from "./manifest-json.ts";
 import { openStore } from "./open-store.ts";
@@ -21,22 +22,21 @@ export async function listBackups(place: string, options: ClientOptions): Promis
   const names = await backupNames(store);
   await reportStrayHolds(store, names);
   if (names.length === 0) throw noBackup(store);
-  const facts: object[] = [];
   const rows = [["BACKUP", "CLUSTER", "STREAMS"]];
   let exitCode: number = exitCodes.ok;
   for (const name of names) {
     try {
-      const manifest = await readManifest(store, name);
-      if (manifest === undefined) continue;
-      facts.push(jsonOf(manifest));
-      rows.push([name, manifest.clusterId, `${streamsOf(manifest).length} ${flagsOf(manifest.selection)}`.trim()]);
+      const manifest = options.json ? await readManifest(store, name) : undefined;
+      if (manifest) await printResult(options, jsonOf(manifest), "");
+      const summary = options.json ? undefined : await readSummary(store, name);
+      if (summary) rows.push([name, summary.clusterId, `${summary.streamCount} ${flagsOf(summary.selection)}`.trim()]);
     } catch (error) {
-      if (!isExplained(error)) throw error;
+      if (!isBackupFailure(error)) throw error;
       notice(error.message);
       exitCode = exitCodes.failed;
     }
   }
-  await printResults(options, facts, columns(rows));
+  if (!options.json) await printResult(options, {}, columns(rows));
   return exitCode;
 }
 

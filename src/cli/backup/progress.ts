@@ -7,6 +7,7 @@ export async function withProgress<T>(work: (tally: Tally) => Promise<T>, { isQu
   const tally = {
     bytes: 0,
     records: 0,
+    step: progress.step,
     add(bytes: number, records: number) {
       tally.bytes += bytes;
       tally.records += records;

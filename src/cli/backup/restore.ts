@@ -67,7 +67,7 @@ export async function restore(place: string, dataFolder: string, options: Restor
   ];
   const retentionPaused = outcome.streams.length > 0;
   const facts = {
-    ...jsonOf(restored),
+    ...(options.json && jsonOf(restored)),
     folder: dataFolder,
     damaged: damageJson(damaged, options.part),
     expiring,

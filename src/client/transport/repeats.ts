@@ -59,6 +59,7 @@ export const repeats: Readonly<Record<string, readonly [Way, ...Guard[]]>> = {
   ListQuotaUsage: [race],
   GetQuotaUsage: [move],
   ReadLog: [race],
+  ListIdleLogs: [race],
   // ConsumerService
   CommitCursor: [race, "stamp"],
   SetCursor: [repeat, "stamp"],

@@ -12,6 +12,7 @@ import type { Limits } from "../../model/limits.ts";
 import type { StreamSettings } from "../../model/stream-settings.ts";
 import type { Push } from "../../push/push.ts";
 import type { ClusterView } from "../../routing/cluster-view.ts";
+import type { IdleLogs } from "../../routing/idle-logs.ts";
 import type { ServedStream } from "../../routing/served-stream.ts";
 import type { Streams } from "../../stream/types.ts";
 import type { CallAudit } from "./audit/audited-calls.ts";
@@ -34,6 +35,7 @@ export type NodeState =
       readonly kind: "serving";
       readonly streams: Streams<ServedStream>;
       readonly cluster: ClusterView;
+      readonly idleLogs?: IdleLogs;
       /** Why `/readyz` reports that the node isn't ready, although it serves requests. Undefined if it is ready. */
       readonly notReadyFor?: (options?: { excludesStopping?: boolean }) => string | undefined;
       /** Why the node rejects some requests although it is ready. Undefined if it is healthy. */

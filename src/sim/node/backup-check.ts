@@ -7,8 +7,9 @@ import type { Store } from "../../archive/store.ts";
 import { checkLog } from "../../backup/check-log.ts";
 import { damageJson, damageLines, reportFiles } from "../../backup/damage-report.ts";
 import { allDamageOf, type PartChoice, type Survey } from "../../backup/survey.ts";
+import { unshownStep } from "../../model/begin-step.ts";
 
-export const noTally = { bytes: 0, add() {} };
+export const noTally = { bytes: 0, add() {}, step: unshownStep };
 
 export interface DamagedLog {
   readonly name: string;

@@ -4,6 +4,7 @@ const scenes = "test/sim/dormancy.quick.test.ts";
 const replica = "src/replica/dormancy.test.ts";
 const sweep = "src/placement/sweep.test.ts";
 const campaigns = "src/raft/campaign-limit.slow.test.ts";
+const idleLogs = "src/routing/idle-logs.test.ts";
 const streams = "src/stream/dormant-streams.test.ts";
 
 /** Mutants of dormant groups. Each breaks one rule. */
@@ -183,6 +184,44 @@ export const dormancy: Mutants = {
       rule: "needed-groups-campaign-first",
       instead: "const isNeeded = false;",
       fails: `${campaigns} > streams with a request`,
+    },
+
+    // Backups.
+    {
+      broken: "a backup takes the end of one voter for that of all",
+      rule: "backup-asks-all-voters",
+      instead: "",
+      fails: `${idleLogs} > a voter that is down`,
+    },
+    {
+      broken: "a backup ignores the voters outside the placement",
+      rule: "backup-counts-voters",
+      instead: "",
+      fails: `${idleLogs} > the nodes of the placement`,
+    },
+    {
+      broken: "a backup takes a new replica for the voter that it replaces",
+      rule: "idle-log-is-a-voters",
+      instead: "",
+      fails: `${idleLogs} > a new replica`,
+    },
+    {
+      broken: "a backup takes uncommitted batches for the end",
+      rule: "idle-log-is-committed",
+      instead: "",
+      fails: `${idleLogs} > uncommitted batches`,
+    },
+    {
+      broken: "any dormant replica tells a backup where its log ends",
+      rule: "idle-end-is-the-same",
+      instead: "",
+      fails: "test/sim/backup-directed.test.ts > ReadLog asks the leader",
+    },
+    {
+      broken: "a manifest is read without its damaged parts",
+      rule: "manifest-needs-all-parts",
+      instead: "if (bytes === undefined) continue;",
+      fails: "src/archive/manifest.test.ts > a corrupt or missing part",
     },
     {
       broken: "all waiting campaigns try again several times a second",

@@ -1,16 +1,19 @@
 /**
- * The operation ReadLog, which backups use to copy a log byte for byte.
+ * The operations ReadLog and ListIdleLogs, which backups use to copy logs byte for byte.
  * @module
  */
 
 import { create } from "@bufbuild/protobuf";
-import { joinBytes } from "../../../base/bytes.ts";
+import { joinBytes, sameBytes } from "../../../base/bytes.ts";
 import { invalidField } from "../../../model/errors.ts";
 import { checkStreamName } from "../../../model/stream-name.ts";
 import { forwarded } from "../../../routing/served-stream.ts";
 import type { Stream } from "../../../stream/types.ts";
 import { encodeList, encodePage } from "../../../wire/archive-list.ts";
 import {
+  type ListIdleLogsRequest,
+  type ListIdleLogsResponse,
+  ListIdleLogsResponseSchema,
   type ReadLogRequest,
   type ReadLogResponse,
   ReadLogResponseSchema,
@@ -18,13 +21,15 @@ import {
 } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, toPosition } from "../../../wire/position.ts";
 import type { Call } from "../call/call.ts";
-import type { ApiContext } from "../context.ts";
+import { type ApiContext, openStreams, servingState } from "../context.ts";
 import { withStream } from "../stream-by-name.ts";
 import { readReserved } from "./read-memory.ts";
 import { requestedStreamId } from "./requests.ts";
 
 /** Soft limit: a larger first batch is returned alone. */
 const responseMaxBytes = 2 << 20;
+/** A few milliseconds of work on each node. */
+const idleLogsMax = 1_000;
 
 export async function readLog(api: ApiContext, request: ReadLogRequest, call: Call): Promise<ReadLogResponse> {
   checkStreamName(request.name, "name");
@@ -71,9 +76,12 @@ export async function readLog(api: ApiContext, request: ReadLogRequest, call: Ca
   };
   // Committed batches are the same on every replica, and a closed stream gets no more records.
   const withoutLeader = async (stream: Stream) => {
-    const { index } = await stream.extent();
-    if (endIndex > 0) return endIndex <= index ? await contentOf(stream) : undefined;
-    return stream.closed ? await extentOf(stream) : undefined;
+    if (endIndex > 0) return endIndex <= (await stream.extent()).index ? await contentOf(stream) : undefined;
+    const isClosed = stream.closed;
+    const extent = await extentOf(stream);
+    // rule idle-end-is-the-same: this replica may be behind the end on which the voters have agreed
+    if (!isClosed && !sameBytes(extent.digest, request.idleDigest)) return undefined;
+    return extent;
   };
   const there = forwarded(StreamService.method.readLog, request);
   return await withStream(api, { name: request.name, streamId }, call, async (stream) => {
@@ -84,5 +92,29 @@ export async function readLog(api: ApiContext, request: ReadLogRequest, call: Ca
     const response = await readReserved(api, call, { read, reservedBytes: responseMaxBytes, patienceMs });
     call.authorize();
     return response;
+  });
+}
+
+export async function listIdleLogs(
+  api: ApiContext,
+  request: ListIdleLogsRequest,
+  call: Call,
+): Promise<ListIdleLogsResponse> {
+  if (request.streamIds.length > idleLogsMax)
+    throw invalidField("stream_ids", `it has more than ${idleLogsMax} ids`, "Divide them among several calls");
+  const ids = request.streamIds.map((id) => toPosition(id, "stream_ids"));
+  const [streams, { idleLogs }] = [openStreams(api), servingState(api.state())];
+  const isForwarded = call.routing === "forwarded";
+  if (!isForwarded) await call.race(streams.caughtUp(call));
+  const logs = idleLogs && (isForwarded ? idleLogs.local(ids) : await call.race(idleLogs.agreed(ids, call)));
+  call.authorize();
+  return create(ListIdleLogsResponseSchema, {
+    logs: (logs ?? []).map((log) => ({
+      ...log,
+      streamId: fromPosition(log.streamId),
+      endIndex: fromPosition(log.endIndex),
+      nextOffset: fromPosition(log.nextOffset),
+      onlySegmentBytes: fromPosition(log.onlySegmentBytes),
+    })),
   });
 }

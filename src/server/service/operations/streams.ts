@@ -62,7 +62,7 @@ import { forkStream, withOrigin } from "./fork.ts";
 import { keepAlive, keepAliveMany } from "./keep-alive.ts";
 import { previewMaxBytes, requestedPreview } from "./previews.ts";
 import { getQuotaUsage, listQuotas, listQuotaUsage, setQuota } from "./quotas.ts";
-import { readLog } from "./read-log.ts";
+import { listIdleLogs, readLog } from "./read-log.ts";
 import { conditionsOf, requestedStreamId } from "./requests.ts";
 import { resumeRetention } from "./resume-retention.ts";
 import { getSnapshot, setSnapshot } from "./snapshots.ts";
@@ -335,6 +335,7 @@ export const streamService = operationsOf(StreamService, {
   getQuotaUsage: { needs: { of: "response", operation: "view", field: "usage.prefix" }, run: getQuotaUsage },
   // The response includes records that a trim has hidden from readers.
   readLog: { needs: { of: "cluster", operation: "administer" }, run: readLog },
+  listIdleLogs: { needs: { of: "cluster", operation: "administer" }, run: listIdleLogs },
 });
 
 async function createStream(api: ApiContext, request: CreateStreamRequest, call: Call): Promise<CreateStreamResponse> {

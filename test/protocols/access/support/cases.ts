@@ -121,6 +121,7 @@ export function clusterCases({ chats, home, sub }: Scene, policy: JsonObject): C
     ["ListQuotas", "observe", {}, { shows: /maxStreams/ }],
     ["ListQuotaUsage", "observe", {}, { shows: /chats/ }],
     ["ReadLog", "administer", { name }, { shows: /digest/ }],
+    ["ListIdleLogs", "administer", { streamIds: [1] }],
     ["GetPolicy", "administer", {}, { shows: /rules/ }],
     ["SetPolicy", "administer", policy, { changes: "policy" }],
     [

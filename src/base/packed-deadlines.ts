@@ -42,10 +42,16 @@ export class PackedDeadlines {
   /** Removes and returns at most `count` ids that are due. If more are due, the buckets take turns. */
   takeDue(now: number, count: number): number[] {
     const due: number[] = [];
-    if (now < this.#earliest) return due;
+    const earliest = this.#earliest;
+    if (now < earliest) return due;
     this.#earliest = never;
-    for (const [key, bucket] of [...this.#buckets]) {
-      if (bucket.earliest <= now && due.length < count) {
+    for (const [key, bucket] of this.#buckets) {
+      if (due.length >= count) {
+        this.#earliest = earliest;
+        break;
+      }
+      // A bucket that moves to the end is visited again, and has nothing due by then.
+      if (bucket.earliest <= now) {
         const { rows } = bucket;
         bucket.earliest = never;
         for (const id of rows) {

@@ -89,6 +89,8 @@ interface Totals
 const reuseMsPerStream = 1;
 const reuseMaxMs = 60_000;
 const reusedMinStreams = 500;
+/** Streams that are visited without a pause. */
+const sliceStreams = 1_000;
 /** The nodes of a younger stream may still be creating its logs. */
 const newStreamMicros = 5e6;
 
@@ -223,12 +225,13 @@ export class LocalView extends ClusterAdmin implements ClusterView {
       else tally.add(alike, undefined);
     }
     const idleLacking = this.#idleUnderReplicated(counted, namesMax);
-    await inSlices(clock, counted.others, (id) => {
+    const visit = (id: number) => {
       const entry = streams.catalogue.peek(id);
       if (entry === undefined) return;
       counts[isSystemName(entry.name) ? "systemStreams" : "streams"] += 1;
       this.#addTo(tally, entry);
-    });
+    };
+    await inSlices(clock, counted.others, visit, sliceStreams);
     const [lags, lacking] = await Promise.all([
       lagsOf(this.#led(counted.others), clock),
       this.#awakeUnderReplicated(counted.others),
@@ -285,7 +288,9 @@ export class LocalView extends ClusterAdmin implements ClusterView {
       voters !== undefined &&
       voters.length < Math.min(nodes.length, clusterVoters) &&
       sweep.nextLeader(voters, nodes) === driver.options.node;
-    const resting = others.filter((id) => isLacking(streams.catalogue.nodesOf(id), restingReplica(driver, id)?.voters));
+    const resting = others.filter(
+      (id) => driver.core.group(id) && isLacking(streams.catalogue.nodesOf(id), restingReplica(driver, id)?.voters),
+    );
     const classes = idle.filter(({ traits }) => isLacking(traits.nodes, traits.voters));
     return {
       count: classes.reduce((count, { ids }) => count + ids.size, resting.length),

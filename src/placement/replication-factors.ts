@@ -8,10 +8,12 @@
  * @module
  */
 
-import { Deadlines } from "../base/deadlines.ts";
+import { IdRows } from "../base/id-rows.ts";
+import { PackedDeadlines } from "../base/packed-deadlines.ts";
 import type { CatalogueView } from "../catalogue/catalogue.ts";
 import type { Clock } from "../host/clock.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
+import { defaultThresholds } from "../model/thresholds.ts";
 import { initialFactorOf, type StoredStream } from "../wire/catalogue.ts";
 
 export interface ReplicationFactorsOptions {
@@ -34,26 +36,29 @@ const pauseMaxMsPerStream = 60;
 const retryMaxMs = 60_000;
 /** A stream whose polls fail for this long has probably lost its majority, and new voters don't wait for it. */
 const awaitedMaxMs = 60_000;
+/** Among very many marked streams, changes of the marks are read only after a pause of this much for each. */
+const readPauseMsPerStream = 0.02;
 
-interface Polled {
-  /** The stream's value in `PlacementIndex.marks`. */
-  readonly mark: number;
-  settings: VersionedSettings | undefined;
-  pauseMs: number;
-  firstFailedAtMs?: number;
-}
+/**
+ * - `mark`: the stream's value in `PlacementIndex.marks`.
+ * - `factor` and `settingsVersion`: from the newest answer, if `isKnown` is 1.
+ * - `awaitedUntilMs`: 0 until a poll has failed.
+ */
+const fields = ["mark", "isKnown", "factor", "settingsVersion", "pauseMs", "awaitedUntilMs"] as const;
 
 export class ReplicationFactors {
   /** Increases whenever a poll finds another factor, or fails for the first time. */
   version = 0;
   readonly #options: ReplicationFactorsOptions;
-  readonly #polled = new Map<number, Polled>();
+  /** Replaced by `forget`. */
+  #polled = new IdRows(...fields);
   /** The streams that were not polled since their mark. They go first, and follow each other without a pause. */
-  readonly #unasked = new Set<number>();
-  #due = new Deadlines();
+  readonly #unasked = new IdRows();
+  #due = new PackedDeadlines();
   #asking = 0;
   #catalogue: CatalogueView | undefined;
   #marksVersion = 0;
+  #readAtMs = 0;
 
   constructor(options: ReplicationFactorsOptions) {
     this.#options = options;
@@ -61,19 +66,22 @@ export class ReplicationFactors {
 
   /** The stream's `replication_factor`, or undefined if it is not known yet. */
   factorOf(stream: StoredStream): number | undefined {
-    return initialFactorOf(stream) ?? this.#polled.get(stream.id)?.settings?.replicationFactor;
+    const polled = this.#polled;
+    return initialFactorOf(stream) ?? (polled.get(stream.id, "isKnown") ? polled.get(stream.id, "factor") : undefined);
   }
 
   hasFailed(id: number): boolean {
-    return this.#polled.get(id)?.firstFailedAtMs !== undefined;
+    return this.#polled.get(id, "awaitedUntilMs") > 0;
   }
 
   /** Whether the factor of a stream with an id below `end` is unknown, but should be known soon. */
   awaitsAnyBelow(end: number): boolean {
     const nowMs = this.#options.clock.monotonicMs();
-    for (const [id, { settings, firstFailedAtMs = nowMs }] of this.#polled) {
-      const isAwaited = id < end && settings === undefined && nowMs < firstFailedAtMs + awaitedMaxMs;
-      if (isAwaited && this.#catalogue?.stream(id)?.isDeleting === false) return true;
+    for (const id of this.#polled) {
+      if (id >= end) break;
+      if (this.#polled.get(id, "isKnown")) continue;
+      const isAwaited = !this.hasFailed(id) || nowMs < this.#polled.get(id, "awaitedUntilMs");
+      if (isAwaited && this.#catalogue?.peek(id)?.isDeleting === false) return true;
     }
     return false;
   }
@@ -82,27 +90,33 @@ export class ReplicationFactors {
   forget(): void {
     if (this.#catalogue === undefined) return;
     this.#catalogue = undefined;
-    this.#polled.clear();
+    this.#polled = new IdRows(...fields);
     this.#unasked.clear();
-    this.#due = new Deadlines();
+    this.#due = new PackedDeadlines();
   }
 
   /** Polls the streams that are due. */
   poll(catalogue: CatalogueView): void {
     if (catalogue !== this.#catalogue) this.forget();
-    if (this.#catalogue === undefined || catalogue.placement.marksVersion !== this.#marksVersion)
+    const hasChanged = catalogue.placement.marksVersion !== this.#marksVersion;
+    if (this.#catalogue === undefined || (hasChanged && this.#options.clock.monotonicMs() >= this.#readAtMs))
       this.#readMarks(catalogue);
     this.#askNext(true);
   }
 
   #readMarks(catalogue: CatalogueView): void {
+    const { marks, marksVersion } = catalogue.placement;
+    const polled = this.#polled;
     this.#catalogue = catalogue;
-    this.#marksVersion = catalogue.placement.marksVersion;
-    for (const id of this.#polled.keys()) if (!catalogue.placement.marks.has(id)) this.#polled.delete(id);
-    for (const [id, mark] of catalogue.placement.marks) {
-      const before = this.#polled.get(id);
-      if (before?.mark === mark) continue;
-      this.#polled.set(id, { mark, settings: before?.settings, pauseMs: pollIntervalMs });
+    this.#marksVersion = marksVersion;
+    const pauseMs = readPauseMsPerStream * (marks.size - defaultThresholds.fewStreamsMax);
+    this.#readAtMs = this.#options.clock.monotonicMs() + pauseMs;
+    for (const id of polled) if (!marks.has(id)) polled.delete(id);
+    for (const [id, mark] of marks) {
+      if (polled.has(id) && polled.get(id, "mark") === mark) continue;
+      polled.set(id, "mark", mark);
+      polled.set(id, "pauseMs", pollIntervalMs);
+      polled.set(id, "awaitedUntilMs", 0);
       this.#due.set(id, Number.POSITIVE_INFINITY);
       this.#unasked.add(id);
     }
@@ -110,43 +124,51 @@ export class ReplicationFactors {
 
   /** @param repeats Whether to include the streams that were polled before. */
   #askNext(repeats: boolean): void {
+    const nowMs = this.#options.clock.monotonicMs();
     while (this.#asking < asksMax) {
-      const [first] = this.#unasked;
-      const id = first ?? (repeats ? this.#due.takeDue(this.#options.clock.monotonicMs()) : undefined);
+      const id = this.#unasked.next(0) ?? (repeats ? this.#due.takeDue(nowMs, 1)[0] : undefined);
       if (id === undefined) return;
       this.#unasked.delete(id);
-      const [stream, polled] = [this.#catalogue?.stream(id), this.#polled.get(id)];
-      if (stream && polled && !stream.isDeleting) void this.#ask(stream, polled);
+      const stream = this.#catalogue?.stream(id);
+      if (stream && this.#polled.has(id) && !stream.isDeleting) void this.#ask(stream);
     }
   }
 
-  async #ask(stream: StoredStream, polled: Polled): Promise<void> {
-    const { ask, clock, replicaCount } = this.#options;
+  async #ask(stream: StoredStream): Promise<void> {
+    const { ask, clock } = this.#options;
+    const [{ id }, polled] = [stream, this.#polled];
+    const mark = polled.get(id, "mark");
     this.#asking += 1;
     // After an error, the stream has no leader or was deleted. If it still exists, it is polled again.
     const settings = await ask(stream).catch(() => undefined);
     this.#asking -= 1;
     // Ignore the response to an outdated request: another node may have led the catalogue in the meantime.
-    if (this.#polled.get(stream.id) !== polled) return;
-    if (settings === undefined && polled.firstFailedAtMs === undefined) {
-      polled.firstFailedAtMs = clock.monotonicMs();
+    if (polled !== this.#polled || !polled.has(id) || polled.get(id, "mark") !== mark) return;
+    if (settings !== undefined) this.#learn(id, settings);
+    else if (!this.hasFailed(id)) {
+      polled.set(id, "awaitedUntilMs", clock.monotonicMs() + awaitedMaxMs);
       this.version += 1;
     }
-    if (settings !== undefined && settings.version >= (polled.settings?.version ?? 0)) {
-      const { replicationFactor } = settings;
-      const placed = this.#catalogue?.nodesOf(stream.id).length;
-      // Each new stream is polled, and a new version makes the leader check the placements of all streams.
-      const isExpected = polled.settings
-        ? replicationFactor === polled.settings.replicationFactor
-        : replicaCount?.(replicationFactor) === placed;
-      // rule expected-factor-needs-no-check: otherwise each new stream would cost a visit to all others
-      if (!isExpected) this.version += 1;
-      polled.settings = settings;
-    }
-    const longestMs = Math.max(pauseMaxMs, pauseMaxMsPerStream * this.#polled.size);
-    this.#due.set(stream.id, clock.monotonicMs() + Math.min(polled.pauseMs, settings ? longestMs : retryMaxMs));
+    const pauseMs = polled.get(id, "pauseMs");
+    this.#due.set(id, clock.monotonicMs() + (settings ? pauseMs : Math.min(pauseMs, retryMaxMs)));
     const backsOff = this.#catalogue?.uses("many_streams") === true;
-    if (backsOff) polled.pauseMs = Math.min(polled.pauseMs * backOffFactor, longestMs);
+    const longestMs = Math.max(pauseMaxMs, pauseMaxMsPerStream * polled.size);
+    if (backsOff) polled.set(id, "pauseMs", Math.min(pauseMs * backOffFactor, longestMs));
     if (settings !== undefined) this.#askNext(backsOff);
+  }
+
+  #learn(id: number, { version, replicationFactor }: VersionedSettings): void {
+    const polled = this.#polled;
+    if (version < polled.get(id, "settingsVersion")) return;
+    const isKnown = polled.get(id, "isKnown") === 1;
+    // Each new stream is polled, and a new version makes the leader check the placements of all streams.
+    const isExpected = isKnown
+      ? replicationFactor === polled.get(id, "factor")
+      : this.#options.replicaCount?.(replicationFactor) === this.#catalogue?.nodesOf(id).length;
+    // rule expected-factor-needs-no-check: otherwise each new stream would cost a visit to all others
+    if (!isExpected) this.version += 1;
+    polled.set(id, "isKnown", 1);
+    polled.set(id, "factor", replicationFactor);
+    polled.set(id, "settingsVersion", version);
   }
 }

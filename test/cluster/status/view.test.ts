@@ -68,6 +68,20 @@ class Catalogue {
   readonly states = new Map<string, Member["state"]>();
   readonly listeners = new Set<() => void>();
 
+  #committed:
+    | { readonly placements: (readonly string[])[]; readonly known: ReturnType<typeof catalogueOf> }
+    | undefined;
+
+  /** Is built again only after a change. */
+  committed(): ReturnType<typeof catalogueOf> {
+    const placements = [...this.placements.values()];
+    const last = this.#committed;
+    if (last?.placements.length === placements.length && placements.every((nodes, at) => nodes === last.placements[at]))
+      return last.known;
+    this.#committed = { placements, known: catalogueOf([...this.stored()]) };
+    return this.#committed.known;
+  }
+
   *stored() {
     for (const [id, nodes] of this.placements) {
       const creation = { name: names.get(id) ?? "", startOffset: 0, checkpoint: new Uint8Array(0) };
@@ -135,8 +149,8 @@ class ViewedNode {
     };
     const streams = {
       get catalogue() {
-        const known = catalogueOf([...catalogue.stored()], [], catalogue.chosen);
-        known.facts = { ...known.facts, policy: catalogue.policy, tokens: catalogue.tokens };
+        const known = catalogue.committed();
+        known.facts = { ...known.facts, chosen: catalogue.chosen, policy: catalogue.policy, tokens: catalogue.tokens };
         return known;
       },
       meta: {
@@ -373,14 +387,15 @@ describe("a cluster of three", () => {
   test("a status of many streams lets other work run", { timeout }, async () => {
     for (let id = 4; id <= 3_000; id++) catalogue.placements.set(id, founders);
     const { cluster, node } = get("a");
-    const find = node.driver.group.bind(node.driver);
+    const find = node.driver.peek.bind(node.driver);
     const visited = new Set<number>();
-    node.driver.group = (id) => {
+    node.driver.peek = (id) => {
       visited.add(id);
       return find(id);
     };
     const status = cluster.describe(10);
-    assert.ok(visited.size <= 1_000, `${visited.size} streams at once`);
+    while (visited.size === 0) await Promise.resolve();
+    assert.equal(visited.size, 1_000);
     assert.equal((await status).streams, 3_000);
   });
 

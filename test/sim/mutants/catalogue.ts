@@ -41,7 +41,7 @@ export const catalogue: Mutants = {
     {
       broken: "all placements are checked after the first poll of each stream",
       rule: "expected-factor-needs-no-check",
-      instead: "if (!isExpected || !polled.settings) this.version += 1;",
+      instead: "if (!isExpected || !isKnown) this.version += 1;",
       fails: "src/placement/meta-leader.test.ts > visits no other stream",
     },
     {

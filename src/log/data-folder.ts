@@ -194,6 +194,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
       failed,
       activeLogs,
       listings: () => this.#packing,
+      withoutFolder: new Set(),
       isPacking: () => this.#packing.isAllowed,
       handles: new FileHandles(disk, settings.segmentHandles),
       indexes: new IndexMemory(settings.indexMemoryBytes),
@@ -554,8 +555,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
    */
   #neededToPack(): { bytes: number; inodes: number } {
     if (!this.#packing.isAllowed) return { bytes: 0, inodes: 0 };
-    let inodes = 0;
-    for (const { segments } of this.#logs.loaded.values()) if (!segments.mayHaveFolder) inodes += inodesPerLog;
+    const inodes = this.#context.withoutFolder.size * inodesPerLog;
     return { bytes: inodes * blockBytes + 3 * this.#logs.packed.rows.usedBytes, inodes };
   }
 

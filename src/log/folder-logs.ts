@@ -33,6 +33,8 @@ export class FolderLogs {
   #listedCount = 0;
   readonly #context: LogContext;
   readonly #withoutRow = new IdRows();
+  /** How many logs were added to that set. */
+  #additions = 0;
   /** Packed logs without objects whose folder was missing at the start. */
   readonly #lost = new IdRows();
   /** Deleted groups that may have a row in the table in force. */
@@ -53,8 +55,15 @@ export class FolderLogs {
 
   *groups(startId: number): Iterable<number> {
     const { rows } = this.packed;
+    let [other, additions] = [-1, this.#additions];
     for (let id = startId; ; id++) {
-      id = Math.min(rows.next(id) ?? Number.POSITIVE_INFINITY, this.#withoutRow.next(id) ?? Number.POSITIVE_INFINITY);
+      const row = rows.next(id) ?? Number.POSITIVE_INFINITY;
+      // Few logs lack a row, so the search for the next one rarely has to be repeated.
+      if (other <= row || additions !== this.#additions) {
+        other = this.#withoutRow.next(id) ?? Number.POSITIVE_INFINITY;
+        additions = this.#additions;
+      }
+      id = Math.min(row, other);
       if (id === Number.POSITIVE_INFINITY) return;
       yield id;
     }
@@ -118,7 +127,11 @@ export class FolderLogs {
     const folder = `${this.#context.groupsFolder}/${group}/${logNumber}`;
     const log = new JournaledLog(state, new Segments(group, folder, segments, this.#context), this.#context, hints);
     this.loaded.set(group, log);
-    if (!this.packed.rows.has(group)) this.#withoutRow.add(group);
+    if (segments.length === 0) this.#context.withoutFolder.add(group);
+    if (!this.packed.rows.has(group)) {
+      this.#withoutRow.add(group);
+      this.#additions += 1;
+    }
     if (isInSnapshots(state)) this.#count(state, 1);
     return log;
   }
@@ -129,6 +142,7 @@ export class FolderLogs {
     this.loaded.delete(log.group);
     this.#withoutRow.delete(log.group);
     this.#unused.delete(log);
+    this.#context.withoutFolder.delete(log.group);
     log.removed();
     // rule forget-lost-position: the group's next log must not inherit this log's flushed position
     this.#context.flushedPositions.forget(log.group);

@@ -33,6 +33,9 @@ import { isInSnapshots, type LogState } from "./state/log-state.ts";
 import type { Listings, LogContext } from "./write/context.ts";
 
 const roundLogsMax = 20_000;
+/** While writes wait for room, a round flushes no further logs once it has this many, and this share of all rows. */
+const urgentLogsMin = 1000;
+const urgentRowsShare = 1 / 200;
 /** These logs are written before most of them are synced, so that the file system commits them together. */
 const jointFlushLogs = 256;
 /** After a round that has made no room, writes that need room are rejected for this long. */
@@ -57,6 +60,8 @@ export class Packing implements Listings {
   #staysListed: ((group: number) => boolean) | undefined;
   /** At most one for each log. */
   #waiters: Waiter[] = [];
+  /** Whether a write has found no room since the last round. */
+  #isRoomWanted = false;
   #running: Promise<void> | undefined;
   #stoppedBy: Error | undefined;
   #corruptTable: TableName | undefined;
@@ -108,11 +113,13 @@ export class Packing implements Listings {
   waitForRoom(state: LogState): Promise<void> {
     return new Promise((resolve, reject) => {
       this.#waiters.push({ state, resolve, reject });
+      this.#isRoomWanted = true;
       this.step();
     });
   }
 
   noRoom(): NoSpaceError {
+    this.#isRoomWanted = true;
     this.step();
     return noRoom();
   }
@@ -157,7 +164,7 @@ export class Packing implements Listings {
   /** Begins a round if one is due. Called after each frame. */
   step(): void {
     if (this.#running || !this.isAllowed) return;
-    const isNeeded = this.#waiters.length > 0 || this.#needsTable;
+    const isNeeded = this.#isRoomWanted || this.#needsTable;
     if (!isNeeded && !this.#logs.isHalfFull) return;
     const nowMs = this.#context.clock.monotonicMs();
     const recent = this.#failure && nowMs < this.#failure.untilMs ? this.#failure.error : undefined;
@@ -169,7 +176,7 @@ export class Packing implements Listings {
   #begin(): void {
     const logs = this.#candidates();
     if (logs.length + this.#logs.goneCount > 0 || this.#needsTable) this.#running = this.#run(logs);
-    else if (this.#waiters.length > 0) this.#wake(noRoom());
+    else if (this.#isRoomWanted) this.#wake(noRoom());
   }
 
   /** Rejects the waiting writes, and resolves when no round is running. */
@@ -199,7 +206,8 @@ export class Packing implements Listings {
     const nowMs = clock.monotonicMs();
     if (packedCount === undefined || packedCount + goneCount === 0)
       this.#failure = { error: error ?? noRoom(), untilMs: nowMs + retryMs };
-    else if (packedCount < logs.length / 2) this.#backOffUntilMs = nowMs + backOffFactor * (nowMs - startMs);
+    else if (packedCount < logs.length / 2 && !this.#isRoomWanted)
+      this.#backOffUntilMs = nowMs + backOffFactor * (nowMs - startMs);
     this.#running = undefined;
     this.#wake();
     this.step();
@@ -213,21 +221,16 @@ export class Packing implements Listings {
       else if (error) waiter.reject(error);
       else this.#waiters.push(waiter);
     }
+    this.#isRoomWanted = this.#waiters.length > 0;
   }
 
   #candidates(): JournaledLog[] {
-    const { loaded } = this.#logs;
     const countMax = Math.min(roundLogsMax, this.#context.settings.frameMaxBytes / 2 / recordBytes(0));
     const logs: JournaledLog[] = [];
-    for (const log of loaded.values()) {
+    for (const log of this.#logs.loaded.values()) {
       const { state } = log;
       if (logs.length >= countMax) break;
       if (isInSnapshots(state) && state.corruption === undefined && !this.#staysListed?.(state.group)) logs.push(log);
-    }
-    // Those that turn out to be busy must not hold up the others in the next round.
-    for (const log of logs) {
-      loaded.delete(log.group);
-      loaded.set(log.group, log);
     }
     return logs;
   }
@@ -279,15 +282,22 @@ export class Packing implements Listings {
   async #takeRows(candidates: readonly JournaledLog[]): Promise<Map<JournaledLog, number>> {
     const commits = new Map<JournaledLog, number>();
     let isFull = false;
+    const { loaded, packed } = this.#logs;
     const take = async (log: JournaledLog) => {
+      if (loaded.get(log.group) !== log) return;
+      // A busy log must not hold up the others in the next round.
+      loaded.delete(log.group);
+      loaded.set(log.group, log);
       if (isFull && log.state.unflushed.count > 0) return;
       await log.prepareToPack();
-      if (!log.isAtRest || this.#logs.loaded.get(log.group) !== log) return;
+      if (!log.isAtRest || loaded.get(log.group) !== log) return;
       log.state.listing = "packing";
       this.#logs.setRow(log);
       commits.set(log, log.state.committed);
     };
+    const urgentCount = Math.max(urgentLogsMin, packed.rows.size * urgentRowsShare);
     for (let at = 0; at < candidates.length && !this.#stoppedBy; at += jointFlushLogs) {
+      if (this.#isRoomWanted && commits.size >= urgentCount) break;
       for (const outcome of await Promise.allSettled(candidates.slice(at, at + jointFlushLogs).map(take))) {
         if (outcome.status === "fulfilled") continue;
         if (!(outcome.reason instanceof NoSpaceError)) throw outcome.reason;

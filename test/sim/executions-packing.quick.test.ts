@@ -2,6 +2,8 @@
 import assert from "node:assert/strict";
 import { describe } from "node:test";
 import { systemHash } from "../../src/host/hash.ts";
+import { JournaledLog } from "../../src/log/group-log.ts";
+import { Scrubber } from "../../src/log/scrubber.ts";
 import type { DataFolder, GroupLog } from "../../src/log/state/types.ts";
 import { checkFolder } from "../../src/offline/check/folder-check.ts";
 import {
@@ -261,8 +263,16 @@ describe("the table", () => {
     tablePath(machine);
   });
 
+  packed("is durable as soon as the journal names it", async (machine) => {
+    const { folder, log } = await withPackedLog(machine);
+    await append(log, "b");
+    folder.allowPacking(() => false);
+    await machine.until("the log is packed", () => folder.metrics.packedLogs === 2);
+    assert.deepEqual(await labels((await afterPowerCut(machine)).log), ["a", "b"]);
+  });
+
   packed("stops a start if it is corrupt, and counts as a corrupt journal", async (machine) => {
-    await withPackedLog(machine);
+    await (await withPackedLog(machine)).log.save({ vote });
     machine.kill();
     await flip(machine, tablePath(machine), 30);
     const read = { path: dataFolder, disk: machine.disk.attach() };
@@ -284,8 +294,10 @@ describe("a deleted packed log", () => {
     const { folder } = await machine.open();
     await create(folder, 2).made;
     await pack(machine, folder);
-    await folder.remove(2);
-    await folder.close();
+    machine.settings = { ...machine.settings, packAtLogs: Number.POSITIVE_INFINITY };
+    const next = (await afterPowerCut(machine)).folder;
+    await next.remove(2);
+    await next.close();
     assert.deepEqual([...(await machine.open()).folder.groups()], [1]);
   });
 
@@ -314,6 +326,32 @@ describe("a deleted packed log", () => {
   });
 });
 
+execution("the inodes that logs without a folder will take are not available", async (machine) => {
+  const { folder, log } = await machine.open();
+  await create(folder, 2).made;
+  folder.allowPacking(() => false);
+  machine.disk.totalInodes = machine.disk.usedInodes + 100;
+  const available = async () => {
+    await machine.pass(600);
+    void folder.availableInodes;
+    await machine.pass(10);
+    return folder.availableInodes;
+  };
+  assert.equal(await available(), 94);
+  await append(log, "a", large);
+  assert.equal(await available(), 94);
+  await folder.remove(2);
+  assert.equal(await available(), 97);
+});
+
+packed("a thousand new hints get a table after a while", async (machine) => {
+  const { folder, log } = await withPackedLog(machine);
+  for (let dueS = 1; dueS <= 1000; dueS++) log.setHints({ flags: 0, dueS });
+  await machine.pass(6 * 60_000);
+  assert.deepEqual((await afterPowerCut(machine)).log.hints, { flags: 0, dueS: 1000 });
+  assert.equal(folder.metrics.packings, 2);
+});
+
 describe("the room in a snapshot", () => {
   const groups = Array.from({ length: 120 }, (_, at) => at + 2);
 
@@ -323,6 +361,24 @@ describe("the room in a snapshot", () => {
     await Promise.all(groups.map((group) => create(folder, group).made));
     const next = (await afterPowerCut(machine)).folder;
     assert.deepEqual([[...next.groups()], next.groupCount, [...next.groups(121)]], [[1, ...groups], 121, [121]]);
+  });
+
+  execution("is not used by the scrub, which keeps no objects", async (machine) => {
+    machine.settings = { ...machine.settings, unusedLogsMax: 0 };
+    const { folder } = await machine.open();
+    folder.allowPacking(() => false);
+    await Promise.all(groups.map((group) => create(folder, group).made));
+    await folder.close();
+    machine.disk.remove(segmentPath(0, { group: 2 }));
+    const { folder: next, clock } = await machine.open();
+    const resident = () => groups.filter((group) => next.peek(group) instanceof JournaledLog).length;
+    const before = resident();
+    const fail = (what: unknown) => assert.fail(String(what));
+    const scrub = new Scrubber({ folder: next, clock, startAt: 0.5, corruptJournal: fail, unreadable: fail });
+    await machine.pass(20_000);
+    scrub.stop();
+    assert.deepEqual([scrub.metrics.passes, scrub.metrics.corruptions, [...next.corruptGroups()]], [1, 1, [2]]);
+    assert.ok(before < 40 && resident() <= before + 2, `${before} logs had objects, and ${resident()} after the scrub`);
   });
 
   execution(

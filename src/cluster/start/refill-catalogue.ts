@@ -140,6 +140,7 @@ async function install(
   const state = decodeStoredCheckpoint(checkpoint);
   const own = await ownCatalogue(log, checkpoint);
   const merged = (observed && mergeCatalogues(own, rebuilt, observed)) ?? own;
+  if (merged.features?.includes("packed_streams")) member.folder.allowPacking((group) => group === metaGroup);
   await addBlankLogs(member, merged.streams);
   const index = Math.max(log.durableEnd.index, (observed?.end ?? 0) + skippedIndexes);
   const chosen = { ...merged.chosen, observers };
@@ -158,8 +159,8 @@ async function addBlankLogs({ options, folder }: Member, streams: readonly Store
   await markRepaired(disk, options.dataFolder, lacking);
   const marked = new Set(await repairedIn(disk, options.dataFolder));
   const add = async (stream: StoredStream) => {
-    if (folder.log(stream.id) === undefined) await folder.create(groupOf(stream)).made;
-    const { generation, durableEnd } = present(folder.log(stream.id), "the log was created");
+    if (folder.peek(stream.id) === undefined) await folder.create(groupOf(stream)).made;
+    const { generation, durableEnd } = present(folder.peek(stream.id), "the log was created");
     if (generation === 0 && durableEnd.index === 1) await folder.rebuild(groupOf(stream));
   };
   await concurrently(

@@ -58,7 +58,7 @@ export class SegmentWriter {
       // segment here would delay other flushes.
       if (sealed.indexChanged) await sealed.writeIndexFile();
     }
-    this.#segments.mayHaveFolder = true;
+    this.#segments.needsFolder();
     if (!this.#foldersMade) await disk.makeFolder(this.#segments.folder);
     this.#segments.begin(firstIndex);
   }

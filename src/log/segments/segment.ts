@@ -28,6 +28,8 @@ export interface SegmentContext {
   readonly indexes: IndexMemory;
   /** Whether the data folder packs its logs. */
   isPacking?(): boolean;
+  /** The groups that have no folder yet. */
+  readonly withoutFolder?: Set<number>;
 }
 
 /** A search for the first batch that `wanted` accepts. In all earlier batches, the field `key` is below `value`. */

@@ -19,8 +19,7 @@ export class Segments {
   #segments: Segment[] = [];
   /** Cached, because each append asks for it. */
   #storedBytes: number | undefined;
-  /** Set before the folder is created, so also after a first flush that has failed. */
-  mayHaveFolder = false;
+  #mayHaveFolder = false;
 
   /** @param found First index and size of each existing segment, in order. */
   constructor(group: number, folder: string, found: readonly SegmentSize[], context: SegmentContext) {
@@ -35,9 +34,20 @@ export class Segments {
     const group = this.#group;
     this.leave();
     this.#folder = folder;
-    this.mayHaveFolder ||= found.length > 0;
+    if (found.length > 0) this.needsFolder();
     this.#segments = found.map((segment) => new Segment(folder, { group, ...segment }, this.#context, this));
     this.resized();
+  }
+
+  /** Called before the folder is created. */
+  needsFolder(): void {
+    this.#mayHaveFolder = true;
+    this.#context.withoutFolder?.delete(this.#group);
+  }
+
+  /** Also true after a first flush that has failed. */
+  get mayHaveFolder(): boolean {
+    return this.#mayHaveFolder;
   }
 
   /** The log was removed or replaced. Frees the memory of its segments. */

@@ -51,6 +51,7 @@ export interface LogContext extends WriterContext {
   readonly activeLogs: ActiveLogs;
   listings(): Listings;
   isPacking(): boolean;
+  readonly withoutFolder: Set<number>;
   /**
    * Returns the error to reject an append with, or `undefined` if the append is accepted.
    * @param reserveUsable Fraction of the reserved disk space that the append may use, from 0 to 1.

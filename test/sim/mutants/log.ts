@@ -72,7 +72,7 @@ export const log: Mutants = {
       broken: "the journal names a table whose name is not synced",
       rule: "sync-table-name",
       instead: "",
-      fails: "test/sim/executions-packing.quick.test.ts > keeps its state and its files",
+      fails: "test/sim/executions-packing.quick.test.ts > is durable as soon as the journal names it",
     },
     {
       broken: "a new table overwrites the one in force",

@@ -6,10 +6,11 @@
  */
 import { countBelow } from "../base/binary-search.ts";
 import type { PackedRows, RowReader } from "../base/packed-rows.ts";
-import { byteString } from "../wire/field-reader.ts";
+import { byteStringAt } from "../wire/field-reader.ts";
 
 /** A run that grows beyond this is split in halves. */
 const runMaxNames = 128;
+const interpolationsMax = 6;
 
 interface Run {
   /** Above all names of earlier runs, and not above any name of this one. */
@@ -44,7 +45,7 @@ export class NameIndex {
     };
     for (const part of order) {
       for (const id of part) {
-        const rank = countBelow(ids.length, (at) => (ids[at] ?? 0) < id);
+        const rank = rankOf(id, ids);
         if (ids[rank] !== id || isAdded[rank]) continue;
         isAdded[rank] = 1;
         if (ranks.push(rank) === runMaxNames) endRun();
@@ -116,11 +117,26 @@ export class NameIndex {
   }
 }
 
+/** The position of an id, if it exists. Ids are spread about evenly, so interpolating saves most of a binary search's cache misses. */
+function rankOf(id: number, ids: Float64Array): number {
+  let [low, high] = [0, ids.length - 1];
+  for (let step = 0; low < high; step++) {
+    const [lowId, highId] = [ids[low] ?? 0, ids[high] ?? 0];
+    const share = step < interpolationsMax ? Math.min(Math.max((id - lowId) / (highId - lowId), 0), 1) : 0.5;
+    const guess = Math.min(low + Math.floor(share * (high - low)), high - 1);
+    const found = ids[guess] ?? 0;
+    if (found === id) return guess;
+    if (found < id) low = guess + 1;
+    else high = guess;
+  }
+  return low;
+}
+
 /** Reads a length, and a text of that length. */
 export function nameIn(row: RowReader): string {
   const length = row.number();
   row.at += length;
-  return byteString(row.bytes.subarray(row.at - length, row.at));
+  return byteStringAt(row.bytes, row.at - length, length);
 }
 
 /** 32 bits. */

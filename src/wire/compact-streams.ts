@@ -94,7 +94,7 @@ export function decodeCompactStreams(message: CompactStreams): StoredStream[] {
     if (flags >= flagsEnd) throw new RangeError(`the entry after stream ${id} has the unknown flags ${flags}`);
     id += reader.number();
     createdMicros += (flags & flag.earlier ? -1 : 1) * reader.number();
-    const name = byteString(reader.bytes());
+    const name = reader.text();
     const voters = referred(allVoters, reader);
     const state = referred(states, reader);
     const nodes = referred(placements, reader);
@@ -194,7 +194,7 @@ function readFork(reader: FieldReader, flags: number): Fork {
     isAtEnd: (flags & flag.atEnd) !== 0,
     isDraft: (flags & flag.draft) !== 0,
   };
-  for (let left = reader.number(); left > 0; left--) ancestors.push(byteString(reader.bytes()));
+  for (let left = reader.number(); left > 0; left--) ancestors.push(reader.text());
   return fork;
 }
 

@@ -34,10 +34,21 @@ export class FieldReader {
 
   /** Reads a length, and that many bytes. Returns a view. */
   bytes(): Uint8Array {
+    const length = this.#skip();
+    return this.#bytes.subarray(this.at - length, this.at);
+  }
+
+  /** Like `bytes`, as a string. */
+  text(): ByteString {
+    const length = this.#skip();
+    return byteStringAt(this.#bytes, this.at - length, length);
+  }
+
+  #skip(): number {
     const length = this.number();
     this.at += length;
     if (this.at > this.#bytes.length) throw new RangeError(`a field of ${length} bytes is incomplete`);
-    return this.#bytes.subarray(this.at - length, this.at);
+    return length;
   }
 }
 
@@ -47,6 +58,16 @@ export type ByteString = string;
 export function byteString(bytes: Uint8Array): ByteString {
   if (bytes.length <= charsPerCall) return Reflect.apply(String.fromCharCode, undefined, bytes);
   return byteString(bytes.subarray(0, bytes.length >>> 1)) + byteString(bytes.subarray(bytes.length >>> 1));
+}
+
+/** An array for each length of a name. Filling one is faster than creating a view. */
+const charCodes = Array.from({ length: 256 }, (): number[] => []);
+
+export function byteStringAt(bytes: Uint8Array, start: number, length: number): ByteString {
+  const codes = charCodes[length];
+  if (codes === undefined) return byteString(bytes.subarray(start, start + length));
+  for (let at = 0; at < length; at++) codes[at] = bytes[start + at] ?? 0;
+  return String.fromCharCode.apply(undefined, codes);
 }
 
 /** Returns the position after the bytes. The caller checks the bounds. */

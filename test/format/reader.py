@@ -609,11 +609,25 @@ def compact_entries(compact):
         yield group, time, start, state if flags & 1024 else bytes(40) + b"\x0a" + name + its_voters + state
 
 
-def check_compact_catalogue(meta, logs, summary):
-    """The newest checkpoint of `_meta`, if it is compact, tells batch 0 of each stream."""
+def compact_parts(meta):
+    """The `CompactStreams` of the newest checkpoint of `_meta`, and of those of its pages that the log has."""
     checkpoints = [batch for batch in meta if batch.kind == CHECKPOINT]
     catalogue = dict(fields(checkpoints[-1].payload[40:])).get(9, b"") if checkpoints else b""
-    for group, time, start, payload in compact_entries(dict(fields(catalogue)).get(8, b"")):
+    yield dict(fields(catalogue)).get(8, b"")
+    due = (checkpoints[-1].index, 0, b"") if dict(fields(catalogue)).get(16) else None
+    for batch in meta:
+        if due is None or batch.kind != RECORDS:
+            continue
+        record = dict(fields(batch.payload))[1]
+        page = dict(fields(dict(fields(dict(fields(record))[3])).get(22, b"")))
+        if (page.get(1), page.get(2, 0), page.get(4, b"")) == due:
+            yield page.get(7, b"")
+            due = None if page.get(6) else (page[1], page.get(3, 0), page.get(5, b""))
+
+
+def check_compact_catalogue(meta, logs, summary):
+    """The newest checkpoint of `_meta`, if it is compact or paged, tells batch 0 of each stream."""
+    for group, time, start, payload in (entry for part in compact_parts(meta) for entry in compact_entries(part)):
         if not logs.get(group) or logs[group][0].index > 0:
             continue
         first = logs[group][0]

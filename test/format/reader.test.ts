@@ -10,6 +10,7 @@ import { openFolder } from "../support/data-folder.ts";
 import { runtimeCommand } from "../support/runtime.ts";
 import { chooseSeed, seeded } from "../support/seeded.ts";
 import { payloadOf, streamsOf } from "../support/streams.ts";
+import { until } from "../support/until.ts";
 import { folderPlaces, python, readByLog, readByPage } from "./both-readers.ts";
 import { agedFolder, batchLinesOf } from "./folder.ts";
 
@@ -77,24 +78,27 @@ describe("reader.py", () => {
     assert.equal(read.summary.creations, 2);
   });
 
-  test("finds the streams in a compact checkpoint of _meta", { ...python, timeout: 120_000 }, async () => {
-    const data = place();
-    const folder = await openFolder(data);
-    const streams = await streamsOf(folder);
-    await streams.create("old", {});
-    await streams.meta.append({ kind: "featureUsed", feature: "many_streams" });
-    for (const name of ["gone", "x".repeat(255)]) await streams.create(name, { replicationFactor: 1 });
-    await streams.create("idle", { idleTtlS: 3_600 });
-    await streams.create("last", {});
-    await streams.delete("gone");
-    // Fill a segment of `_meta`.
-    for (let version = 1; version <= 20; version++)
-      await streams.meta.append({ kind: "policySet", policy: { version, text: " ".repeat(250_000) } });
-    streams.stop();
-    await folder.close();
-    const read = readByPage(data);
-    assert.deepEqual([read.errors, read.summary.compact_entries], [[], 4]);
-  });
+  for (const form of ["compact", "paged"])
+    test(`finds the streams in a ${form} checkpoint of _meta`, { ...python, timeout: 120_000 }, async () => {
+      const data = place();
+      const folder = await openFolder(data);
+      const streams = await streamsOf(folder);
+      await streams.create("old", {});
+      await streams.meta.append({ kind: "featureUsed", feature: "many_streams" });
+      if (form === "paged") await streams.meta.append({ kind: "featureUsed", feature: "packed_streams" });
+      for (const name of ["gone", "x".repeat(255)]) await streams.create(name, { replicationFactor: 1 });
+      await streams.create("idle", { idleTtlS: 3_600 });
+      await streams.create("last", {});
+      await streams.delete("gone");
+      // Fill a segment of `_meta`.
+      for (let version = 1; version <= 20; version++)
+        await streams.meta.append({ kind: "policySet", policy: { version, text: " ".repeat(250_000) } });
+      await until(() => streams.catalogue.paging.latest.due === undefined);
+      streams.stop();
+      await folder.close();
+      const read = readByPage(data);
+      assert.deepEqual([read.errors, read.summary.compact_entries], [[], 4]);
+    });
 
   test("finds producers and fences in headers and in checkpoints", { ...python, timeout: 120_000 }, async () => {
     const data = place();

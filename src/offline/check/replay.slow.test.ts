@@ -52,6 +52,33 @@ test("each field of MetaChange has one row", () => {
   assert.deepEqual(rows.toSorted(), fields?.toSorted());
 });
 
+test("the offline tools apply the changes between pages, and keep their entries at an incomplete checkpoint", async () => {
+  const changes = (maxLength: number) => fc.array(change, { maxLength, size: "max" });
+  await fc.assert(
+    fc.asyncProperty(changes(11), changes(20), async (first, between) => {
+      const gate = { kind: "featureUsed", feature: "packed_streams" } as const;
+      const meta = await metaWith([...[...first, gate].map((change) => ({ change })), { change: gate, startsSegment: true }]);
+      const { replica, catalogue } = meta;
+      const append = (change: MetaChange) =>
+        replica.append({ kind: BatchKind.records, recordCount: 1, payload: encodeMetaChange(change) });
+      const assertSeenFrom = async (start: number) => {
+        const seen = new StreamsSeen();
+        for (const batch of (await batchesOf(replica)).slice(start)) seen.visit(batch, true);
+        seen.endCatalogue();
+        assert.deepEqual([seen.lacksPages, ...seen.catalogue.values()], [false, ...catalogue.streams()]);
+      };
+      const checkpointIndex = catalogue.paging.latest.index;
+      await assertSeenFrom(0);
+      for (let page = catalogue.nextPage(1); page; page = catalogue.nextPage(1)) {
+        for (const change of between.splice(0, 3)) await append(change);
+        await append({ kind: "page", ...page });
+      }
+      await assertSeenFrom(checkpointIndex);
+    }),
+    { numRuns: 30 },
+  );
+});
+
 test("a node and the offline tools reach the same catalogue", async () => {
   await fc.assert(
     fc.asyncProperty(fc.array(fc.record({ change, startsSegment }), { maxLength: 40, size: "max" }), async (steps) => {

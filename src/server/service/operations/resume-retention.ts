@@ -24,15 +24,25 @@ export async function resumeRetention(
   // A misspelled name must not look like a stream that isn't paused.
   for (const name of patterns) if (!name.endsWith("*")) streams.get(name);
   const wanted = new PatternSet(patterns);
-  const chosen = [...streams.paused].filter(([, name]) => wanted.covering(name).length > 0);
-  const remaining = streams.paused.size - chosen.length;
+  const chosen: number[] = [];
+  let names: string[] = [];
+  const firstNames = () => names.sort().slice(0, namesMax);
+  let visited = 0;
+  for (const [id, name] of streams.paused) {
+    if (wanted.covering(name).length > 0) {
+      chosen.push(id);
+      if (names.push(name) > 2 * namesMax) names = firstNames();
+    }
+    // After a restore, every stream is paused.
+    if (++visited % streamsPerChangeMax === 0) await call.turn();
+  }
+  const remaining = visited - chosen.length;
   if (!dryRun) {
     for (let at = 0; at < chosen.length; at += streamsPerChangeMax) {
-      const ids = chosen.slice(at, at + streamsPerChangeMax).map(([id]) => id);
+      const ids = chosen.slice(at, at + streamsPerChangeMax);
       await call.race(openCluster(api).propose({ kind: "retentionResumed", ids }, call));
     }
     await call.race(streams.caughtUp(call));
   }
-  const names = chosen.map(([, name]) => name).sort();
-  return create(ResumeRetentionResponseSchema, { count: names.length, streams: names.slice(0, namesMax), remaining });
+  return create(ResumeRetentionResponseSchema, { count: chosen.length, streams: firstNames(), remaining });
 }

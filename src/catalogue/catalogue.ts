@@ -258,6 +258,8 @@ export class Catalogue {
     this.facts = catalogueFacts(stored);
     this.#uncommitted = [];
     this.#paging = new Paging(index, isPaged);
+    // Uses up the order of an incomplete checkpoint, which this one's pages don't continue.
+    if (this.size > 0) this.#entries.indexNames();
     const streams = stored.streams.toSorted((a, b) => a.id - b.id);
     const whole = { index, startId: 0, endId: noEnd, isLast: true, streams, nameOrder: [] };
     this.#restoring = { index, parts: isPaged ? [] : [whole] };

@@ -122,6 +122,22 @@ test("a catalogue keeps its end until the last page, so no stream counts as dele
   assert.deepEqual(seen, [...[1, 2, 3, 3, 3].map((size) => [size, 0]), [3, 11]]);
 });
 
+test("the names are in order if a second checkpoint replaces an incomplete one", () => {
+  const log = new Log();
+  for (const name of ["b", "c"]) log.create(name);
+  log.roll();
+  log.complete();
+  log.create("a");
+  const start = log.end + 1;
+  log.roll();
+  log.complete();
+  const loaded = new Catalogue(log.batches[2]?.stored ?? assert.fail(), 4);
+  log.replay(loaded, 4, 7);
+  loaded.restore(log.batches[start - 2]?.stored ?? assert.fail(), start);
+  log.replay(loaded, start);
+  assert.deepEqual(stateOf(loaded), stateOf(log.leader));
+});
+
 test("a page waits until its checkpoint is committed, and a repeated one has no effect", () => {
   const log = new Log();
   for (const name of ["a", "b"]) log.create(name);

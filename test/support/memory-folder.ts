@@ -397,7 +397,8 @@ class MemoryLog implements GroupLog {
     if (this.creationError) return Promise.reject(this.creationError);
     if (this.#folder.isFull && batch.freesSpace !== true)
       return Promise.reject(new NoSpaceError("the reserve is kept", "free_space_reserve"));
-    if (this.#limits === undefined) throw new Error("setSegmentLimits was not called");
+    // `_meta` has no limits between two pages.
+    if (this.#limits === undefined && this.group !== 0) throw new Error("setSegmentLimits was not called");
     return new Promise((resolve, reject) => {
       this.#folder.enqueue({
         log: this,
@@ -542,7 +543,7 @@ class MemoryLog implements GroupLog {
     const segment = this.batches.slice(from);
     if (startsSegment === true && segment.length > 1) return true;
     const { rollAfterBatches } = this.#folder;
-    if (rollAfterBatches !== undefined) return segment.length > rollAfterBatches;
+    if (rollAfterBatches !== undefined) return this.#limits !== undefined && segment.length > rollAfterBatches;
     return segment.length > 1 && bytesOf(segment) >= (this.#limits?.maxBytes ?? Number.POSITIVE_INFINITY);
   }
 

@@ -57,7 +57,10 @@ test("the offline tools apply the changes between pages, and keep their entries 
   await fc.assert(
     fc.asyncProperty(changes(11), changes(20), async (first, between) => {
       const gate = { kind: "featureUsed", feature: "packed_streams" } as const;
-      const meta = await metaWith([...[...first, gate].map((change) => ({ change })), { change: gate, startsSegment: true }]);
+      const meta = await metaWith([
+        ...[...first, gate].map((change) => ({ change })),
+        { change: gate, startsSegment: true },
+      ]);
       const { replica, catalogue } = meta;
       const append = (change: MetaChange) =>
         replica.append({ kind: BatchKind.records, recordCount: 1, payload: encodeMetaChange(change) });

@@ -6,6 +6,7 @@
  */
 
 import { hash } from "node:crypto";
+import { inSlices } from "../base/slices.ts";
 import type { Clock } from "../host/clock.ts";
 import type { Random } from "../host/random.ts";
 import { invalidField, limitExceeded } from "../model/errors.ts";
@@ -16,6 +17,8 @@ import type { Replica } from "../replica/replica.ts";
 import type { AgreedClock } from "../stream/agreed-clock.ts";
 import type { LocalStream } from "../stream/local-stream.ts";
 import type { Stream } from "../stream/types.ts";
+import { decodeConsumerGroup, type StoredConsumerGroup } from "../wire/consumer-group.ts";
+import { type GroupStreams, IdleGroups } from "./idle-groups.ts";
 import { idOf, kindOf } from "./key-index.ts";
 import { KeyedLog, type KeyedValues } from "./keyed-log.ts";
 import { type BranchedStreams, mayLackRewinds, repeatRewinds } from "./lost-rewinds.ts";
@@ -42,6 +45,8 @@ export interface ConsumerLogOptions {
   readonly limits: Limits;
   /** Whether a stream was deleted, which makes its cursors and groups obsolete. */
   readonly isDeleted: (streamId: number) => boolean;
+  /** Default: no stream is known, so no group becomes a row. */
+  readonly nameOf?: GroupStreams["nameOf"];
   /** The entries of the catalogue. Default: none. */
   readonly streams?: BranchedStreams;
   readonly clock: Pick<Clock, "after" | "monotonicMs">;
@@ -71,6 +76,7 @@ export interface PageRequest {
 export class ConsumerLog {
   readonly pages: PageStore;
   readonly time: ConsumerLogOptions["time"];
+  readonly #idle: IdleGroups;
   readonly #options: ConsumerLogOptions;
   #log: KeyedLog | undefined;
   /** Shared by the transactions that wait for lost rewinds. */
@@ -82,6 +88,7 @@ export class ConsumerLog {
     this.#options = options;
     this.pages = new PageStore({ ...options, delayedMax: options.delayedMax ?? delayedMax.value });
     this.time = options.time;
+    this.#idle = new IdleGroups({ nameOf: options.nameOf ?? (() => undefined), isDeleted: options.isDeleted });
   }
 
   /** Runs a transaction (see `KeyedLog.transact`). @param stream The stream `_consumers`. */
@@ -106,7 +113,7 @@ export class ConsumerLog {
 
   #logOf(stream: Stream): KeyedLog {
     const { limits, clock } = this.#options;
-    this.#log ??= new KeyedLog({ stream, limits, clock, isObsolete: this.#isObsolete });
+    this.#log ??= new KeyedLog({ stream, limits, clock, isObsolete: this.#isObsolete, rows: this.#idle });
     return this.#log;
   }
 
@@ -130,6 +137,24 @@ export class ConsumerLog {
       }
       return { items };
     });
+  }
+
+  /**
+   * Visits the groups of all subscriptions in slices, some of them twice. An idle group may lack its stream's name.
+   * The caller must not change a group meanwhile.
+   */
+  async visitPushGroups(
+    stream: Stream,
+    visit: (name: ConsumerName, group: StoredConsumerGroup) => void,
+  ): Promise<void> {
+    const { clock } = this.#options;
+    const log = this.#logOf(stream);
+    const stored = await this.transact(stream, (values) =>
+      Array.from(log.keysWithoutRows("push"), (key) => ({ key, value: values.get(key) })),
+    );
+    await inSlices(clock, stored, ({ key, value }) => value && visit(nameOf("push", key), decodeConsumerGroup(value)));
+    // The rows come last, because a compaction may turn an object into a row.
+    await inSlices(clock, this.#idle.groups(), ({ streamId, name, group }) => visit({ streamId, name }, group));
   }
 
   /** Resolves with true if the cursor or group existed. */

@@ -368,6 +368,11 @@ export class ConsumerGroups {
     return this.#log.list(log, this.#kind, request, decodeConsumerGroup);
   }
 
+  /** See `ConsumerLog.visitPushGroups`. */
+  visitAll(...visit: Parameters<ConsumerLog["visitPushGroups"]>): Promise<void> {
+    return this.#log.visitPushGroups(...visit);
+  }
+
   /** Resolves with true if the group existed. */
   delete(log: Stream, name: ConsumerName): Promise<boolean> {
     return this.#log.delete(log, this.#kind, name);

@@ -11,7 +11,7 @@
  * @module
  */
 
-import { assert } from "../base/assert.ts";
+import { assert, present } from "../base/assert.ts";
 import { sleep } from "../base/sleep.ts";
 import type { Clock } from "../host/clock.ts";
 import { limitExceeded, TailraceError } from "../model/errors.ts";
@@ -39,6 +39,8 @@ export const retryAfterMs = 1_000;
 export const waitingMax = { name: "consumer_requests_max", value: 10_000 };
 /** Other transactions wait for at most this many rewrites of a purge. */
 const purgedKeysAtOnce = 100;
+/** A purge lists this many keys at a time. */
+const purgedKeysPerPass = 10_000;
 const readMaxBytes = 1 << 20;
 
 /** A transaction's view of the values. */
@@ -48,11 +50,32 @@ export interface KeyedValues {
   set(key: string, value: Uint8Array | undefined): void;
   /** The keys of one kind that have a value, in no particular order. A key has the form `ID/KIND/NAME`. */
   keys(kind: string, id?: number): Iterable<string>;
-  /** Number of keys of one kind, for each id. */
+  /** Number of keys of one kind, for each id. Only for kinds without rows. */
   sizes(kind: string): Iterable<readonly [id: number, size: number]>;
 }
 
+/** Keeps those values that it can store in less memory than as objects. Their keys never become obsolete. */
+export interface ValueRows {
+  readonly size: number;
+  has(key: string): boolean;
+  /** The result is equivalent to the value that was added. */
+  get(key: string): Uint8Array | undefined;
+  /** Returns false if the value needs an object. @param offset That of its record. */
+  add(key: string, value: Uint8Array, offset: number): boolean;
+  delete(key: string): void;
+  clear(): void;
+  keys(kind: string, id: number | undefined): Iterable<string>;
+  /** In the order of their records. */
+  oldest(): Iterator<StoredKey, unknown>;
+}
+
+interface StoredKey {
+  readonly key: string;
+  readonly offset: number;
+}
+
 export interface KeyedLogOptions {
+  readonly rows?: ValueRows;
   /** A system stream on this node. */
   readonly stream: Pick<
     Stream,
@@ -82,10 +105,10 @@ interface Waiting {
 
 export class KeyedLog {
   readonly #options: KeyedLogOptions;
-  /** In the order of their records. */
+  /** The values without a row, in the order of their records. */
   readonly #entries = new Map<string, Entry>();
   #index = new KeyIndex();
-  /** The records below this offset are in `#entries`. */
+  /** The records below this offset are in memory. */
   #end = 0;
   /** The keys that the current sweep has not checked yet. */
   #unswept = this.#entries.keys();
@@ -134,25 +157,54 @@ export class KeyedLog {
    * @param seal Begins a new segment.
    */
   async purge(baseOffset: number, seal: () => Promise<void>): Promise<void> {
-    const liveKeys = () =>
+    const live = () =>
       this.transact(() => {
         this.#unswept = this.#entries.keys();
         this.#sweep(this.#entries.size);
-        return { keys: [...this.#entries.keys()], end: this.#end };
+        return { count: this.#size, end: this.#end };
       });
-    const before = await liveKeys();
-    if (before.end - baseOffset <= before.keys.length) return;
+    const before = await live();
+    if (before.end - baseOffset <= before.count) return;
     await seal();
-    const { keys, end } = await liveKeys();
+    const { end } = await live();
+    const nextKeys = () =>
+      this.transact(() => {
+        const keys = [];
+        for (const { key, offset } of this.#oldest()) if (offset >= end || keys.push(key) === purgedKeysPerPass) break;
+        return keys;
+      });
     const rewrite = (key: string) =>
       this.transact((values) => {
         const value = values.get(key);
         if (value !== undefined) values.set(key, value);
       });
-    for (let at = 0; at < keys.length; at += purgedKeysAtOnce) {
-      await Promise.all(keys.slice(at, at + purgedKeysAtOnce).map(rewrite));
+    for (let keys = await nextKeys(); keys.length > 0; keys = await nextKeys()) {
+      for (let at = 0; at < keys.length; at += purgedKeysAtOnce)
+        await Promise.all(keys.slice(at, at + purgedKeysAtOnce).map(rewrite));
     }
     await this.#options.stream.trim(end, { bySystem: true });
+  }
+
+  /** The committed keys of one kind whose values have no row. Only for use in a transaction. */
+  keysWithoutRows(kind: string): Iterable<string> {
+    return this.#index.keys(kind, undefined);
+  }
+
+  get #size(): number {
+    return this.#entries.size + (this.#options.rows?.size ?? 0);
+  }
+
+  readonly #get = (key: string) => this.#entries.get(key)?.value ?? this.#options.rows?.get(key);
+
+  /** All keys, in the order of their records. */
+  *#oldest(): Generator<StoredKey> {
+    const rows = this.#options.rows?.oldest();
+    let row = rows?.next();
+    for (const [key, { offset }] of this.#entries) {
+      for (; row && !row.done && row.value.offset < offset; row = rows?.next()) yield row.value;
+      yield { key, offset };
+    }
+    for (; row && !row.done; row = rows?.next()) yield row.value;
   }
 
   /** Never rejects. */
@@ -181,7 +233,7 @@ export class KeyedLog {
     this.#isRunning = false;
   }
 
-  /** Reads the records that are committed and not in `#entries` yet, and trims superseded records. */
+  /** Reads the records that are committed and not in memory yet, and trims superseded records. */
   async #read(): Promise<void> {
     const { stream } = this.#options;
     await stream.ready();
@@ -189,6 +241,7 @@ export class KeyedLog {
     if (this.#end < stream.logStart || (stream.highWatermark < this.#end && (await this.#wasLogRestarted()))) {
       this.#entries.clear();
       this.#index = new KeyIndex();
+      this.#options.rows?.clear();
       this.#end = stream.logStart;
     }
     while (this.#end < stream.highWatermark) {
@@ -196,14 +249,14 @@ export class KeyedLog {
       const { batches, nextOffset } = await stream.read(request);
       for (const { batch } of batches) {
         for (const [at, { key, value }] of decodeKeyedRecords(batch.payload).entries()) {
-          // The copy keeps a long-lived value from holding its whole batch in memory.
-          this.#put(key, value && { value: new Uint8Array(value), offset: batch.baseOffset + at });
+          this.#put(key, value && { value, offset: batch.baseOffset + at });
         }
       }
       assert(nextOffset > this.#end, "committed records can be read");
       this.#end = nextOffset;
     }
-    const [oldest] = this.#entries.values();
+    // rule trim-keeps-rows: the next leader would lack the positions of idle groups
+    const [oldest] = this.#oldest();
     const first = oldest?.offset ?? this.#end;
     if (first - stream.logStart >= spareRecords) await stream.trim(first, { bySystem: true });
   }
@@ -222,28 +275,37 @@ export class KeyedLog {
 
   /** @param entry Undefined removes the key. */
   #put(key: string, entry: Entry | undefined): void {
-    const hadValue = this.#entries.delete(key);
-    if (entry !== undefined) this.#entries.set(key, entry);
-    if (entry === undefined) this.#index.delete(key);
-    else if (!hadValue) this.#index.add(key);
+    const { rows } = this.#options;
+    const hadObject = this.#entries.delete(key);
+    if (!hadObject) rows?.delete(key);
+    if (entry === undefined || rows?.add(key, entry.value, entry.offset)) {
+      if (hadObject) this.#index.delete(key);
+      return;
+    }
+    // The copy keeps a long-lived value from holding its whole batch in memory.
+    this.#entries.set(key, { value: new Uint8Array(entry.value), offset: entry.offset });
+    if (!hadObject) this.#index.add(key);
   }
 
   /** Runs waiting transactions in order until the batch is full. Returns the functions that settle their promises. */
   #decide(batch: Batch): (() => void)[] {
     const entries = this.#entries;
     const index = this.#index;
-    const find = (key: string) => (batch.changes.has(key) ? batch.changes.get(key) : entries.get(key)?.value);
+    const { rows } = this.#options;
+    const find = (key: string) => (batch.changes.has(key) ? batch.changes.get(key) : this.#get(key));
     const visited = (value: Uint8Array | undefined) => {
       batch.visits += (value?.length ?? 0) / visitBytes;
       return value;
     };
     const values: KeyedValues = {
       get: (key) => visited(find(key)),
-      set: (key, value) => batch.set(key, visited(value), entries.has(key)),
+      set: (key, value) => batch.set(key, visited(value), entries.has(key) || rows?.has(key) === true),
       *keys(kind, id) {
-        for (const key of index.keys(kind, id)) {
-          batch.visits++;
-          if (find(key) !== undefined) yield key;
+        for (const stored of [index.keys(kind, id), rows?.keys(kind, id) ?? []]) {
+          for (const key of stored) {
+            batch.visits++;
+            if (!batch.changes.has(key) || batch.changes.get(key) !== undefined) yield key;
+          }
         }
         yield* batch.added.keys(kind, id);
       },
@@ -283,24 +345,24 @@ export class KeyedLog {
 
   /** Forgets the obsolete ones among the next keys. The sweep begins again after the last key. */
   #sweep(count: number): void {
-    const get = (key: string) => this.#entries.get(key)?.value;
     for (let left = count; left > 0; left--) {
       const { value: key } = this.#unswept.next();
       if (key === undefined) {
         this.#unswept = this.#entries.keys();
         return;
       }
-      if (this.#options.isObsolete(key, get)) this.#put(key, undefined);
+      if (this.#options.isObsolete(key, this.#get)) this.#put(key, undefined);
     }
   }
 
   #compact(batch: Batch): void {
     const { stream } = this.#options;
-    if (this.#end - stream.logStart <= 2 * this.#entries.size + spareRecords) return;
+    if (this.#end - stream.logStart <= 2 * this.#size + spareRecords) return;
     let left = batch.changes.size;
-    for (const [key, { value }] of this.#entries) {
+    for (const { key } of this.#oldest()) {
       if (left === 0) return;
       if (batch.changes.has(key)) continue;
+      const value = present(this.#get(key), "a stored key has a value");
       if (!batch.fitsRewritten(key, value)) return;
       batch.set(key, value, true);
       left--;

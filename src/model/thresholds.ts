@@ -10,6 +10,8 @@ export interface Thresholds {
   readonly formerStreamsMax: number;
   /** Above this many streams with objects, a node drops the objects of the idle ones. */
   readonly residentMax: number;
+  /** With `packed_streams`, the sender works on at most this many pairs of stream and subscription at once. */
+  readonly pushPairsMax: number;
   /** The size of a page of the catalogue. A page has at least one entry. */
   readonly pageMaxBytes: number;
 }
@@ -19,4 +21,5 @@ export const defaultThresholds: Thresholds = {
   formerStreamsMax: 10_000,
   residentMax: 10_000,
   pageMaxBytes: 256 << 10,
+  pushPairsMax: 200_000,
 };

@@ -12,6 +12,7 @@ import type { MemoryBudgets } from "../model/memory-budgets.ts";
 import { Push } from "../push/push.ts";
 import { PushOwners } from "../server/service/auth/push-owners.ts";
 import { type ApiContext, type Consumers, servingState } from "../server/service/context.ts";
+import type { Streams } from "../stream/types.ts";
 
 interface Dependencies extends Pick<ApiContext, "state" | "limits" | "clock" | "random" | "agreedMicros"> {
   readonly budgets: MemoryBudgets;
@@ -28,7 +29,14 @@ export function createConsumers(
     return now.kind === "serving" && now.streams.isDeleted(id);
   };
   const streams = () => servingState(state()).streams.entries();
-  const consumers = new ConsumerLog({ time, limits, clock, random, isDeleted, streams });
+  let served: Pick<Streams, "nameOf"> | undefined;
+  const nameOf = (id: number) => {
+    const now = state();
+    // A stopping node may still write a group that it has as a row.
+    if (now.kind === "serving") served = now.streams;
+    return served?.nameOf(id);
+  };
+  const consumers = new ConsumerLog({ time, limits, clock, random, isDeleted, nameOf, streams });
   const push = new Push({
     consumers,
     groups: new ConsumerGroups(consumers, clock, "push"),

@@ -4,6 +4,7 @@
  */
 import { collectAfterGrowth } from "../host/garbage.ts";
 import { TailraceError } from "../model/errors.ts";
+import { defaultThresholds } from "../model/thresholds.ts";
 import type { Push } from "../push/push.ts";
 import { isLeadershipError } from "../replica/replica-errors.ts";
 import type { ClusterView } from "../routing/cluster-view.ts";
@@ -32,6 +33,7 @@ export function startPush(
     watchEnds: watchEndsOf(context, guarded, storage),
     useFeature: (feature, action) => view.features.use([feature], action),
     checkKey: async (fingerprint, action) => await view.features.nodes.checkPushKey(fingerprint, action),
+    pairsMax: context.options.thresholds?.pushPairsMax ?? defaultThresholds.pushPairsMax,
     collect: collectAfterGrowth(garbageMaxBytes),
     random: context.host.random.fraction,
     failed(error) {

@@ -28,7 +28,11 @@ interface Loss {
 /** A stream that was deleted while this sender ran. */
 interface Witnessed {
   readonly entry: StoredStream;
-  readonly end: StreamEnd | undefined;
+  readonly end: KnownEnd | undefined;
+}
+
+export interface KnownEnd extends Pick<StreamEnd, "endOffset" | "appendTimeMicros"> {
+  readonly isClosed: boolean;
 }
 
 /** Indexes of `_meta`. */
@@ -63,7 +67,7 @@ export class DeletedStreams {
   }
 
   /** @param end The last end that was reported before the deletion. */
-  witness(entry: StoredStream, end: StreamEnd | undefined): void {
+  witness(entry: StoredStream, end: KnownEnd | undefined): void {
     this.#witnessed.set(entry.id, { entry, end });
   }
 
@@ -154,7 +158,7 @@ function missedClose(
   const { closed, endOffset, createdMicros } = deletion.extent;
   const isInGroup = orphan?.hasStart && orphan.missed(endOffset + 1) === orphan.missed(endOffset);
   // A reported close gets a worker, unless it is older than the subscription.
-  const isOld = orphan === undefined && witnessed?.end?.closeReason !== undefined;
+  const isOld = orphan === undefined && witnessed?.end?.isClosed;
   if (closed === false || isInGroup || isOld) return { count: 0 };
   return closed && createdMicros >= fromMicros ? { count: 1 } : { count: 0, mayBeMore: true };
 }

@@ -1,6 +1,7 @@
 /**
  * Runs the workers of one subscription. They share the subscription's limits round robin: its concurrency, its
  * open records, and its share of the sender. A stream gets a round only after an event, never by polling.
+ * Only a stream with work has a worker, and the others are rows (`resting.ts`).
  * With `pull`, the waiting calls of its clients take the place of the concurrency.
  * @module
  */
@@ -15,15 +16,16 @@ import { TailraceError } from "../model/errors.ts";
 import { holderOf } from "../model/holder.ts";
 import type { StoredConsumerGroup } from "../wire/consumer-group.ts";
 import { Courier, type Route } from "./courier.ts";
-import type { Allowance, Delivery, GroupWorker } from "./group-worker.ts";
+import { type Allowance, type Delivery, GroupWorker } from "./group-worker.ts";
 import type { Account, Claim } from "./memory.ts";
 import { denialOf } from "./owners.ts";
 import { leaseOf, type Pull, type Pulled, type PulledLease, Pulls, type Receives } from "./pulls.ts";
+import { type Rest, RestingStreams, SupersededGroups } from "./resting.ts";
 import { Schedule } from "./schedule.ts";
 import { type Pool, Share } from "./share.ts";
-import type { Subscription } from "./subscriptions.ts";
+import { groupNameOf, type Subscription } from "./subscriptions.ts";
 import { openEndpoint } from "./target.ts";
-import type { SenderContext } from "./types.ts";
+import type { SenderContext, StreamEnd } from "./types.ts";
 
 /** Limit on the open records of a subscription. Each of its streams could otherwise open `groupOpenMax`. */
 export const subscriptionOpenMax = 10_000;
@@ -39,10 +41,20 @@ const memoryPerByte = 8;
 /** The memory of a request besides its body: the head, the connection and its write buffer. */
 const requestBytes = 80 << 10;
 
-/** A group from before a replay. It stays stored until its successor is, because it says where that must begin. */
-export interface Superseded {
-  readonly name: ConsumerName;
-  readonly pendingOffset: number;
+/** What the subscriptions of a sender share. */
+export interface Pools {
+  readonly rounds: Pool;
+  readonly receives: Receives;
+  readonly places: Places;
+}
+
+/** The workers of all subscriptions. */
+export interface Places {
+  used: number;
+  /** Infinite while an earlier release, which has no limit, could hold the streams. */
+  limit: number;
+  /** A subscription may always have this many workers, and no more than this many that only wait to lease. */
+  share: number;
 }
 
 /** The groups that a subscription has in a deleted stream. */
@@ -56,8 +68,8 @@ export interface Orphan {
 
 export class Dispatcher {
   readonly courier: Courier;
-  /** By stream id. */
-  readonly superseded = new Map<number, Superseded>();
+  readonly superseded = new SupersededGroups();
+  resting = new RestingStreams();
   /** The deleted streams that the stored subscription does not count yet, by id. */
   readonly orphans = new Map<number, Orphan>();
   /** The trims that the stored `uncountedLosses` lacks. */
@@ -65,6 +77,7 @@ export class Dispatcher {
   readonly #context: SenderContext;
   readonly #account: Account = { owner: "", bytes: 0, hasGivenWay: false, wake: () => this.dispatch() };
   readonly #rounds: Share;
+  readonly #places: Places;
   readonly #pulls: Pulls;
   readonly #workers = new Map<number, GroupWorker>();
   readonly #schedule = new Schedule<GroupWorker>();
@@ -81,10 +94,11 @@ export class Dispatcher {
   #inFlight = 0;
   #isProbing = false;
 
-  constructor(context: SenderContext, rounds: Pool, receives: Receives, subscription: Subscription) {
+  constructor(context: SenderContext, { rounds, receives, places }: Pools, subscription: Subscription) {
     this.#context = context;
     this.courier = new Courier(context);
     this.#rounds = new Share(rounds);
+    this.#places = places;
     this.#pulls = new Pulls(context.clock, receives);
     this.#subscription = subscription;
     this.use(subscription);
@@ -97,6 +111,25 @@ export class Dispatcher {
   /** By stream id. */
   get workers(): ReadonlyMap<number, GroupWorker> {
     return this.#workers;
+  }
+
+  /** Whether streams wait because all subscriptions together have too many workers. */
+  get lacksPlaces(): boolean {
+    return this.resting.totals.waiting > 0 && this.#isFull;
+  }
+
+  get #isFull(): boolean {
+    const { used, limit, share } = this.#places;
+    return used >= limit && this.#workers.size >= share;
+  }
+
+  get #hasPlace(): boolean {
+    return !this.#isFull && this.#schedule.queued < this.#places.share;
+  }
+
+  /** Whether the stream has a worker or a row. */
+  has(streamId: number): boolean {
+    return this.#workers.has(streamId) || this.resting.has(streamId);
   }
 
   get hasKey(): boolean {
@@ -132,6 +165,7 @@ export class Dispatcher {
 
   add(worker: GroupWorker): void {
     worker.wantsRecords = worker.isReplay || this.#subscription.events !== "closes";
+    this.#places.used += 1;
     this.#workers.set(worker.streamId, worker);
     this.#open += worker.progress?.open ?? 0;
     this.#update(worker);
@@ -140,7 +174,7 @@ export class Dispatcher {
   /** Stops a worker. The outcomes of its requests are dropped. */
   remove(worker: GroupWorker): void {
     worker.stop();
-    this.#workers.delete(worker.streamId);
+    if (this.#workers.delete(worker.streamId)) this.#places.used -= 1;
     this.#parked.delete(worker);
     this.#schedule.remove(worker);
     // A running round gives the open records back when it ends.
@@ -150,6 +184,72 @@ export class Dispatcher {
   extend(worker: GroupWorker, endOffset: number, closeReason?: CloseReason): void {
     worker.extend(endOffset, closeReason);
     this.#update(worker);
+  }
+
+  /** Takes the end of one of the subscription's streams. @param unseenOffset For a stream that has no group yet. */
+  reported({ streamId, name, endOffset }: StreamEnd, closeReason?: CloseReason, unseenOffset?: number): void {
+    const known = this.#workers.get(streamId);
+    if (known !== undefined) {
+      this.extend(known, endOffset, closeReason);
+      return;
+    }
+    const rest = this.resting.get(streamId);
+    // rule resting-stream-wakes-for-its-close: a close is one more record
+    if (endOffset + Number(closeReason !== undefined) <= (rest?.group?.nextOffset ?? 0)) return;
+    const worker = this.#resumed(streamId, name, rest);
+    worker.unseenOffset = unseenOffset ?? worker.unseenOffset;
+    worker.extend(endOffset, closeReason);
+    if (this.resting.totals.waiting > 0 || !this.#hasPlace) this.#rest(worker);
+    else {
+      this.resting.take(streamId);
+      this.add(worker);
+    }
+  }
+
+  /** Forgets a stream. Returns its worker, which is stopped. */
+  take(streamId: number): GroupWorker | undefined {
+    const rest = this.resting.take(streamId);
+    const worker = rest ? this.#resumed(streamId, "", rest) : this.#workers.get(streamId);
+    if (worker !== undefined) this.remove(worker);
+    return worker;
+  }
+
+  /** Begins a replay: the current groups become superseded. */
+  supersede(): void {
+    const streams = this.resting;
+    this.resting = new RestingStreams();
+    for (const worker of this.#workers.values()) {
+      if (worker.isReplay) continue;
+      this.remove(worker);
+      streams.set(worker.streamId, { group: worker.rest().group, work: undefined });
+    }
+    if (streams.size > 0) this.superseded.sets.set(groupNameOf(this.#subscription), streams);
+  }
+
+  #resumed(streamId: number, stream: string, rest: Rest | undefined): GroupWorker {
+    const worker = new GroupWorker(this.#context, { streamId, stream, name: groupNameOf(this.#subscription) }, false);
+    worker.wantsRecords = this.#subscription.events !== "closes";
+    if (rest !== undefined) worker.resume(rest);
+    return worker;
+  }
+
+  #rest(worker: GroupWorker): void {
+    const { events, fromMicros } = this.#subscription;
+    const entry = worker.progress ? undefined : this.#context.local.catalogue.stream(worker.streamId);
+    const startOffset = entry && entry.createdMicros >= fromMicros ? entry.creation.startOffset : undefined;
+    this.resting.set(worker.streamId, worker.rest(events === "closes" ? worker.closeOffset : startOffset));
+  }
+
+  /** Gives the free places to the streams that have waited longest. */
+  #admit(): void {
+    const { resting } = this;
+    for (let id = resting.firstWaiting(); id !== undefined && this.#hasPlace; id = resting.firstWaiting()) {
+      const name = this.#context.local.catalogue.peek(id)?.name;
+      // Another node has reported the stream before this node's catalogue has it.
+      if (name === undefined && !this.#context.streams.isDeleted(id)) return;
+      const rest = resting.takeFirst();
+      if (name !== undefined) this.add(this.#resumed(id, name, rest));
+    }
   }
 
   /** Gives the streams whose rounds have failed another try. */
@@ -168,6 +268,7 @@ export class Dispatcher {
   }
 
   stop(): void {
+    this.resting = new RestingStreams();
     for (const worker of this.#workers.values()) this.remove(worker);
     this.#context.memory.stopWaiting(this.#account);
     this.#timer?.timer.cancel();
@@ -209,7 +310,12 @@ export class Dispatcher {
     change: (group: StoredConsumerGroup) => LeaseUpdate,
   ): Promise<readonly number[] | undefined> {
     const worker = this.#workers.get(streamId);
-    if (worker === undefined) return undefined;
+    if (worker === undefined) {
+      // A resting stream has no open record to change, but a repeated acknowledgement gets the same answer.
+      const name = { streamId, name: groupNameOf(this.#subscription) };
+      if (!this.resting.has(streamId)) return undefined;
+      return (await this.#context.groups.update(this.#context.log, name, change))?.lost;
+    }
     let update: LeaseUpdate | undefined;
     try {
       update = await this.#context.groups.update(this.#context.log, worker.name, change);
@@ -238,6 +344,7 @@ export class Dispatcher {
       }
       this.#parked.clear();
     }
+    this.#admit();
     const { pull } = this.#subscription;
     const isWanted = (worker: GroupWorker) => !(pull && worker.isReplay) || this.#pulls.next(worker) !== undefined;
     while (this.#rounds.room > 0) {
@@ -319,8 +426,7 @@ export class Dispatcher {
       if (denial !== undefined) throw new TailraceError("denied", denial);
     };
     hold(1);
-    const superseded = this.superseded.get(worker.streamId);
-    const pendingOffset = superseded?.pendingOffset;
+    const pendingOffset = this.superseded.pendingOffset(worker.streamId);
     let reservedBytes = 0;
     const deliveries = await worker.round({
       subscription,
@@ -347,11 +453,12 @@ export class Dispatcher {
     if (this.#has(worker)) {
       this.#open += worker.progress?.open ?? 0;
       if (worker.hasOnlySuspects) this.#parked.add(worker);
-      if (superseded !== undefined && worker.progress !== undefined) {
-        const { groups, log, failed } = this.#context;
-        this.superseded.delete(worker.streamId);
-        groups.delete(log, superseded.name).catch(failed);
-      }
+      const { groups, log, failed } = this.#context;
+      for (const name of worker.progress ? this.superseded.take(worker.streamId) : [])
+        groups.delete(log, name).catch(failed);
+      const hasHadTurn = worker.hasHadTurn || deliveries.length > 0 || (worker.isStuck && this.#isFull);
+      // rule waiting-streams-get-their-turn: streams that are always busy would keep their places
+      worker.hasHadTurn = hasHadTurn && this.resting.totals.waiting > 0 && !worker.isReplay;
       for (const delivery of deliveries) {
         if (pull !== undefined && !delivery.isDead) this.#respond(pull, worker, delivery);
         else if (isLeasing) this.#deliver(worker, delivery, isProbe, claim);
@@ -426,7 +533,10 @@ export class Dispatcher {
 
   /** A worker in a round is updated when the round ends. */
   #update(worker: GroupWorker): void {
-    if (!worker.isInRound) this.#schedule.update(worker, this.#context.clock.monotonicMs());
+    if (worker.mayRest) {
+      this.remove(worker);
+      this.#rest(worker);
+    } else if (!worker.isInRound) this.#schedule.update(worker, this.#context.clock.monotonicMs());
   }
 
   /** An earlier timer stays, because a needless `dispatch` costs less than a new timer. */

@@ -20,6 +20,10 @@ for (const order of ["key", "stream"]) {
 async function checkRun(seed: number, ordersStream: boolean): Promise<void> {
   const { between } = seeded(seed, 0);
   const world = await World.start();
+  // In every other run, the streams take turns in one place.
+  if (seed % 2 === 0) await world.streams.meta.append({ kind: "featureUsed", feature: "packed_streams" });
+  const takeOver = () => world.takeOver({ pairsMax: 1 });
+  await takeOver();
   /** The previous record of the same key or stream, for each record. */
   const predecessors = new Map<string, string | undefined>();
   const lastOf = new Map<string, string>();
@@ -48,7 +52,7 @@ async function checkRun(seed: number, ordersStream: boolean): Promise<void> {
   for (let step = 0; step < steps; step++) {
     const choice = between(0, 9);
     if (choice < 2) await append();
-    else if (choice < 5) await world.takeOver();
+    else if (choice < 5) await takeOver();
     else if (choice < 9) await world.pass(between(6_000, 8_000));
     else await world.change("s", { pauseReason: between(0, 3) === 0 ? "asked" : "" }, true);
   }

@@ -19,6 +19,7 @@ import { holderOf } from "../model/holder.ts";
 import type { OpenRecord, StoredConsumerGroup } from "../wire/consumer-group.ts";
 import { Batches, type BatchRules, busyUntilMs } from "./batches.ts";
 import { type Close, closeRecord, closeTimeMicros, closeWindow } from "./closes.ts";
+import type { Rest, RestingGroup, RouteSettings } from "./resting.ts";
 import type { Scheduled } from "./schedule.ts";
 import type { Subscription } from "./subscriptions.ts";
 import type { Throttle } from "./throttle.ts";
@@ -36,6 +37,8 @@ const roundRetryMinMs = 1_000;
 const roundRetryMaxMs = 30_000;
 /** A stream shows in the status once this many rounds have failed in a row. Elections cause fewer. */
 const reportedFailures = 3;
+/** After this many, the delay has reached its maximum, and the stream gives its place to one that waits. */
+const leavingFailures = 6;
 /** A stream that can't lease stores a new end, or counts a trim, after this delay. */
 const noteChangeMs = 1_000;
 /** After this many failures a record is sent alone, so that one bad record doesn't take its batch with it. */
@@ -137,7 +140,12 @@ export interface Progress
   readonly retrying: number;
 }
 
-export function pendingOffsetOf({ nextOffset, open, backlogs, pages }: StoredConsumerGroup): number {
+export function restingGroupOf(group: StoredConsumerGroup): RestingGroup {
+  const { nextOffset, endOffset, deleted } = group;
+  return { nextOffset, endOffset, deleted, pendingOffset: pendingOffsetOf(group), settings: group };
+}
+
+function pendingOffsetOf({ nextOffset, open, backlogs, pages }: StoredConsumerGroup): number {
   const offsets = [...open, ...backlogs].map(({ offset }) => offset);
   return Math.min(nextOffset, pages?.timedOffset ?? never, ...offsets);
 }
@@ -161,6 +169,8 @@ export class GroupWorker implements Scheduled {
   lackedBytes = 0;
   /** The subscription may have missed the records from here on that were trimmed before the group began. */
   unseenOffset = never;
+  /** The stream has had its turn, and others wait for a place. It finishes its open records, and opens no new ones. */
+  hasHadTurn = false;
   readonly #context: SenderContext;
   /** The records below this offset are to be delivered. */
   #endOffset = 0;
@@ -177,7 +187,7 @@ export class GroupWorker implements Scheduled {
   #busyUntilMs = 0;
   /** The last rounds have failed, or have not moved although there are records. */
   #setback: { readonly count: number; readonly untilMs: number; readonly error?: unknown } | undefined;
-  #settings: Pick<StoredConsumerGroup, "deadLetterStream" | "deliveriesMax"> | undefined;
+  #settings: RouteSettings | undefined;
   #outcomes: Outcome[] | undefined;
   #endsDelays = false;
   /** The due times are unknown, because another sender or a failed round has left the group. */
@@ -202,6 +212,57 @@ export class GroupWorker implements Scheduled {
     this.#isStale = group.open.length + group.delayed > 0;
   }
 
+  /** Continues where an earlier worker has stopped. */
+  resume({ group, work }: Rest): void {
+    if (group !== undefined) {
+      const { nextOffset, endOffset, pendingOffset, deleted } = group;
+      const idle = { open: 0, skipped: 0, retrying: 0, delayed: 0, isDelayedMaxReached: false };
+      this.progress = { nextOffset, endOffset, windowOffset: nextOffset, pendingOffset, deleted, ...idle };
+      this.#settings = group.settings;
+      this.#isStale = false;
+    }
+    if (work === undefined) return;
+    this.#fromOffset = work.fromOffset;
+    this.logStart = work.logStart;
+    this.unseenOffset = work.unseenOffset;
+    this.extend(work.endOffset, work.closeReason);
+  }
+
+  /** What a later worker needs. @param firstOffset Where the group will begin, if that is known. */
+  rest(firstOffset = this.unseenOffset): Rest {
+    const { progress, logStart, unseenOffset } = this;
+    const settings = this.#settings;
+    const group = progress && settings && { ...progress, settings };
+    if (this.#isCaughtUp) return { group, work: undefined };
+    const lag = Math.max(progress ? this.lag : this.#endWithClose - firstOffset, 1);
+    const [endOffset, closeReason, fromOffset] = [this.#endOffset, this.#close?.reason, this.#fromOffset];
+    return { group, work: { endOffset, closeReason, fromOffset, logStart, unseenOffset, lag } };
+  }
+
+  /** Whether the worker has nothing left to do in its place, and `rest` loses nothing. */
+  get mayRest(): boolean {
+    const { open = 0, skipped = 0, delayed = 0 } = this.progress ?? {};
+    // rule resting-stream-has-no-records: only a worker knows when an open, skipped or delayed record is due
+    if (open + skipped + delayed > 0 || (this.#isStale && this.progress !== undefined)) return false;
+    if (this.isReplay || this.isInRound || this.#isReadLate || this.#outcomes !== undefined) return false;
+    return this.hasHadTurn || (this.#isCaughtUp && this.leaseAtMs === never && this.storeAtMs === never);
+  }
+
+  /** Whether its rounds have failed, or have not moved, for about half a minute. */
+  get isStuck(): boolean {
+    return (this.#setback?.count ?? 0) >= leavingFailures;
+  }
+
+  get #isCaughtUp(): boolean {
+    return this.progress !== undefined && this.progress.nextOffset >= this.#endWithClose;
+  }
+
+  /** Failed and delayed records may stay for days, so their stream keeps its place and goes on. */
+  get #isLeaving(): boolean {
+    const { retrying = 0, delayed = 0 } = this.progress ?? {};
+    return this.hasHadTurn && retrying + delayed === 0;
+  }
+
   get streamId(): number {
     return this.name.streamId;
   }
@@ -220,7 +281,8 @@ export class GroupWorker implements Scheduled {
 
   /** The close waits until all records are acknowledged or dead letters. */
   get #leasableEnd(): number {
-    const { open = 0, skipped = 0, delayed = 0 } = this.progress ?? {};
+    const { open = 0, skipped = 0, delayed = 0, nextOffset = 0 } = this.progress ?? {};
+    if (this.#isLeaving) return Math.min(this.#endOffset, nextOffset);
     return open + skipped + delayed === 0 ? this.#endWithClose : this.#endOffset;
   }
 
@@ -509,7 +571,7 @@ export class GroupWorker implements Scheduled {
     if (wantedRecords > 0 && this.#close?.endOffset === nextOffset && nextOffset < this.#leasableEnd) {
       return await this.#closeWindow(stream, round, this.#close);
     }
-    const endOffset = wantedRecords === 0 ? 0 : this.#endOffset;
+    const endOffset = wantedRecords === 0 ? 0 : Math.min(this.#endOffset, this.#leasableEnd);
     const reader = this.#context.memory.reader(holderOf(subscription.owner), stream);
     const fits = (bytes: number, isFirst: boolean) =>
       (isFirst || bytes <= maxBytes) && this.#reserve(round, bytes, 1, isFirst);

@@ -28,6 +28,11 @@ export class Schedule<T extends Scheduled> {
     return this.#leasing.size;
   }
 
+  /** How many streams wait to lease, or for room to do so. */
+  get queued(): number {
+    return this.#leasing.size + this.#crowded.size;
+  }
+
   get isStored(): boolean {
     return this.#storing.size === 0;
   }

@@ -4,20 +4,29 @@
  * @module
  */
 
+import { NumberRows } from "../base/number-rows.ts";
+import { inSlices } from "../base/slices.ts";
 import type { CatalogueEvent } from "../catalogue/catalogue.ts";
 import type { ConsumerName } from "../consumer/consumer-log.ts";
 import { PatternSet } from "../model/stream-pattern.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
+import type { StoredConsumerGroup } from "../wire/consumer-group.ts";
 import type { Subscription as SubscriptionMessage } from "../wire/gen/tailrace/v1/push_pb.ts";
 import { resealed } from "./changes.ts";
 import type { Counters } from "./courier.ts";
-import { DeletedStreams } from "./deleted-streams.ts";
-import { Dispatcher } from "./dispatcher.ts";
-import { GroupWorker, pendingOffsetOf } from "./group-worker.ts";
+import { DeletedStreams, type KnownEnd } from "./deleted-streams.ts";
+import { Dispatcher, type Pools } from "./dispatcher.ts";
+import { GroupWorker, restingGroupOf } from "./group-worker.ts";
 import { newReceives } from "./pulls.ts";
-import type { Pool } from "./share.ts";
+import { type GroupSets, namesIn, RestingStreams } from "./resting.ts";
 import { pausedByEndpoint, statusOf } from "./status.ts";
-import type { ChangeOptions, Subscription, SubscriptionChange, Subscriptions } from "./subscriptions.ts";
+import {
+  type ChangeOptions,
+  groupNameOf,
+  type Subscription,
+  type SubscriptionChange,
+  type Subscriptions,
+} from "./subscriptions.ts";
 import type { SenderContext, StreamEnd } from "./types.ts";
 
 /** Limit on all subscriptions together. Beyond it, each subscription may still have one round. */
@@ -26,6 +35,9 @@ const roundsMax = 512;
 const saveEveryMs = 5_000;
 /** How many void groups are deleted at once. */
 const deletionsMax = 100;
+/** The shares of all subscriptions add up to this part of `pairsMax`, unless that leaves each less than the least. */
+const sharedFraction = 1 / 10;
+const leastShareFraction = 1 / 1_000;
 
 export interface SubscriptionReport {
   readonly status: SubscriptionMessage;
@@ -35,14 +47,18 @@ export interface SubscriptionReport {
 export class Sender {
   readonly #context: SenderContext;
   readonly #subscriptions: Subscriptions;
-  readonly #rounds: Pool = { limit: roundsMax, used: 0 };
-  readonly #receives = newReceives();
+  readonly #pools: Pools = {
+    rounds: { limit: roundsMax, used: 0 },
+    receives: newReceives(),
+    places: { used: 0, limit: 0, share: 0 },
+  };
   /** By the name of the subscription. */
   readonly #dispatchers = new Map<string, Dispatcher>();
   /** The ids of the subscriptions that are older than this sender. */
   #inherited: ReadonlySet<number> = new Set();
   /** The first report of each stream's highest end. Later ones may have the time of a trim or an election. */
-  readonly #ends = new Map<number, StreamEnd>();
+  readonly #ends = new NumberRows();
+  #patterns: { readonly all: readonly string[]; readonly set: PatternSet } = { all: [], set: new PatternSet([]) };
   readonly #deletedStreams: DeletedStreams;
   #stopEnds = () => {};
   #stopCatalogue = () => {};
@@ -65,29 +81,50 @@ export class Sender {
   async start(): Promise<void> {
     const { log, groups, streams } = this.#context;
     const subscriptions = await this.#subscriptions.all(log);
-    const { items } = await groups.list(log, { after: "", limit: Number.POSITIVE_INFINITY, isShown: () => true });
+    if (this.#isStopped) return;
+    const deleted = new Set<number>();
+    this.#stopCatalogue = streams.onChange((events) => {
+      for (const { kind, stream } of events) if (kind === "deleted") deleted.add(stream.id);
+    });
+    const sets: GroupSets = new Map();
+    const busy: [ConsumerName, StoredConsumerGroup][] = [];
+    await groups.visitAll(log, ({ streamId, name }, group) => {
+      const set = sets.get(name) ?? new RestingStreams();
+      sets.set(name, set);
+      set.set(streamId, { group: restingGroupOf(group), work: undefined });
+      if (streams.isDeleted(streamId)) deleted.add(streamId);
+      const isBusy = group.open.length + group.backlogs.length + group.delayed > 0;
+      if (isBusy || name.endsWith(replaySuffix)) busy.push([{ streamId, name }, group]);
+    });
+    this.#stopCatalogue();
     if (this.#isStopped) return;
     const byId = new Map<number, Dispatcher>();
     for (const subscription of subscriptions) byId.set(subscription.id, this.#add(subscription));
     this.#inherited = new Set(byId.keys());
-    const unused: ConsumerName[] = [];
-    for (const group of items) {
-      const { streamId, stream, name } = group;
+    for (const [{ streamId, name }, group] of busy) {
       const dispatcher = byId.get(Number.parseInt(name, 10));
-      if (dispatcher === undefined || !isUsed(group, dispatcher.subscription))
-        unused.push(...retire(dispatcher, { streamId, name }, pendingOffsetOf(group)));
-      else
-        dispatcher.add(new GroupWorker(this.#context, { streamId, stream, name }, name.endsWith(replaySuffix), group));
+      if (dispatcher === undefined || !isUsed({ streamId, name }, dispatcher.subscription)) continue;
+      sets.get(name)?.take(streamId);
+      const isReplay = name.endsWith(replaySuffix);
+      const stream = isReplay ? dispatcher.subscription.deadLetterStream : group.stream;
+      if (!dispatcher.workers.has(streamId))
+        dispatcher.add(new GroupWorker(this.#context, { streamId, stream, name }, isReplay, group));
+    }
+    for (const [name, set] of sets) {
+      const dispatcher = byId.get(Number.parseInt(name, 10));
+      if (dispatcher === undefined || name.endsWith(replaySuffix)) continue;
+      if (name === groupNameOf(dispatcher.subscription)) dispatcher.resting = set;
+      else dispatcher.superseded.sets.set(name, set);
+      sets.delete(name);
     }
     for (const dispatcher of byId.values()) {
-      for (const id of [...dispatcher.workers.keys(), ...dispatcher.superseded.keys()])
-        if (streams.isDeleted(id)) orphanGroups(dispatcher, id);
+      for (const id of deleted) orphanGroups(dispatcher, id);
       // The next attempt has to wait for the lease of the last sender.
       const reason = dispatcher.subscription.moveFailure;
       if (reason !== "" && [...dispatcher.workers.values()].some(({ hasOpenRecords }) => hasOpenRecords))
         dispatcher.courier.moveFailure = { reason };
     }
-    void this.#deleteGroups(unused);
+    void this.#deleteGroups(namesIn(sets));
     this.#stopCatalogue = streams.onChange((events) => this.#onCatalogue(events));
     for (const dispatcher of byId.values()) this.#replayDeadLetters(dispatcher);
     this.#watchEnds();
@@ -133,13 +170,15 @@ export class Sender {
     if (this.#isStopped) return;
     const known = this.#dispatchers.get(name);
     const before = known?.subscription;
-    if (known !== undefined && (changed === undefined || hasOtherGroups(known.subscription, changed))) {
-      const unused = [...known.workers.values()].filter((worker) => !changed || !isUsed(worker.name, changed));
-      for (const worker of unused) known.remove(worker);
-      const names = unused.flatMap(({ name, progress }) => retire(changed && known, name, progress?.pendingOffset));
-      if (changed === undefined) for (const { name } of known.superseded.values()) names.push(name);
-      if (changed === undefined) for (const { groups } of known.orphans.values()) names.push(...groups);
-      void this.#deleteGroups(names);
+    if (known !== undefined && before?.generation !== changed?.generation) known.supersede();
+    const replay = before?.replayed && known?.workers.get(before.replayed.streamId);
+    if (replay?.isReplay && !(changed && isUsed(replay.name, changed))) {
+      known?.remove(replay);
+      void this.#deleteGroups([replay.name]);
+    }
+    if (known !== undefined && changed === undefined) {
+      void this.#deleteGroups([...known.orphans.values()].flatMap(({ groups }) => groups));
+      void this.#deleteGroups(namesIn(known.superseded.sets));
     }
     if (changed === undefined) {
       known?.stop();
@@ -159,6 +198,7 @@ export class Sender {
   tick(): void {
     const { owners, clock, memory } = this.#context;
     memory.displaceStalled();
+    this.#dividePlaces();
     const hasNewRights = owners.changes !== this.#ownerChanges;
     this.#ownerChanges = owners.changes;
     for (const dispatcher of this.#dispatchers.values()) {
@@ -222,16 +262,27 @@ export class Sender {
   }
 
   #add(subscription: Subscription): Dispatcher {
-    const dispatcher = new Dispatcher(this.#context, this.#rounds, this.#receives, subscription);
+    const dispatcher = new Dispatcher(this.#context, this.#pools, subscription);
     this.#dispatchers.set(subscription.name, dispatcher);
+    this.#dividePlaces();
     return dispatcher;
+  }
+
+  #dividePlaces(): void {
+    const { local, pairsMax } = this.#context;
+    const { places } = this.#pools;
+    places.limit = local.catalogue.uses("packed_streams") ? pairsMax : Number.POSITIVE_INFINITY;
+    const fraction = Math.max(sharedFraction / Math.max(this.#dispatchers.size, 1), leastShareFraction);
+    places.share = Math.ceil(places.limit * fraction);
   }
 
   #replayDeadLetters(dispatcher: Dispatcher): void {
     const { id, replayed, deadLetterStream: stream } = dispatcher.subscription;
     if (replayed === undefined || this.#context.streams.isDeleted(replayed.streamId)) return;
     const name = { streamId: replayed.streamId, stream, name: id + replaySuffix };
-    dispatcher.extend(this.#workerOf(dispatcher, name), replayed.endOffset);
+    const worker = dispatcher.workers.get(name.streamId) ?? new GroupWorker(this.#context, name, true);
+    if (!dispatcher.workers.has(name.streamId)) dispatcher.add(worker);
+    dispatcher.extend(worker, replayed.endOffset);
   }
 
   #watchEnds(): void {
@@ -244,6 +295,7 @@ export class Sender {
     const onEnds = (ends: readonly StreamEnd[]) => {
       const touched = new Set<Dispatcher>();
       for (const end of ends) {
+        if (this.#context.streams.isDeleted(end.streamId)) continue;
         for (const dispatcher of patterns.covering(end.name).flatMap((pattern) => byPattern.get(pattern) ?? [])) {
           if (this.#extend(dispatcher, end)) touched.add(dispatcher);
         }
@@ -251,8 +303,9 @@ export class Sender {
       }
       for (const dispatcher of touched) dispatcher.dispatch();
     };
-    for (const { streamId, name } of this.#ends.values())
-      if (patterns.covering(name).length === 0) this.#ends.delete(streamId);
+    const hasLostPattern = this.#patterns.all.some((pattern) => !byPattern.has(pattern));
+    this.#patterns = { all: [...byPattern.keys()], set: patterns };
+    if (hasLostPattern) void this.#forgetUnwatchedEnds();
     const closing = [...byPattern].filter(([, all]) =>
       all.some(({ subscription }) => subscription.events !== "records"),
     );
@@ -261,59 +314,68 @@ export class Sender {
     this.#stopEnds = byPattern.size === 0 ? () => {} : this.#context.watchEnds(watched, onEnds);
   }
 
+  #forgetUnwatchedEnds(): Promise<void> {
+    const { clock, local } = this.#context;
+    return inSlices(clock, this.#ends.ids(), (id) => {
+      if (this.#patterns.set.covering(local.catalogue.peek(id)?.name ?? "").length === 0) this.#ends.delete(id);
+      return !this.#isStopped;
+    });
+  }
+
   #noteEnd(end: StreamEnd): void {
-    const { streamId, endOffset, closeReason } = end;
-    if (this.#context.streams.isDeleted(streamId)) return;
-    const known = this.#ends.get(streamId);
-    if (endOffset > (known?.endOffset ?? 0)) this.#ends.set(streamId, end);
-    else if (closeReason !== undefined) this.#ends.set(streamId, { ...(known ?? end), closeReason });
+    const { streamId, closeReason } = end;
+    const known = this.#endOf(streamId);
+    const isHigher = end.endOffset > (known?.endOffset ?? 0);
+    if (!isHigher && closeReason === undefined) return;
+    const { endOffset, appendTimeMicros } = isHigher ? end : (known ?? end);
+    this.#ends.set(streamId, [endOffset, appendTimeMicros, Number(closeReason !== undefined)]);
+  }
+
+  #endOf(streamId: number): KnownEnd | undefined {
+    const row = this.#ends.get(streamId);
+    const [endOffset = 0, appendTimeMicros = 0, close = 0] = row ?? [];
+    return row && { endOffset, appendTimeMicros, isClosed: close > 0 };
   }
 
   /** Returns false if the stream has nothing for the subscription. Such a stream costs no worker and no group. */
   #extend(dispatcher: Dispatcher, end: StreamEnd): boolean {
-    const { streamId, name: stream, endOffset, appendTimeMicros } = end;
+    const { streamId, endOffset, appendTimeMicros } = end;
     const { subscription } = dispatcher;
     const closeReason = subscription.events === "records" ? undefined : end.closeReason;
     if (closeReason === undefined && (subscription.events === "closes" || endOffset === 0)) return false;
-    const hasPending = (dispatcher.superseded.get(streamId)?.pendingOffset ?? endOffset) < endOffset;
-    const isOld = appendTimeMicros < subscription.fromMicros && !hasPending && !dispatcher.workers.has(streamId);
-    if (isOld || this.#context.streams.isDeleted(streamId)) return false;
-    const isNew = !dispatcher.workers.has(streamId) && !dispatcher.superseded.has(streamId);
-    const worker = this.#workerOf(dispatcher, { streamId, stream, name: groupNameOf(subscription) });
-    if (isNew) worker.unseenOffset = this.#unseenOffset(subscription, streamId) ?? worker.unseenOffset;
-    dispatcher.extend(worker, endOffset, closeReason);
+    const pendingOffset = dispatcher.superseded.pendingOffset(streamId);
+    const isKnown = dispatcher.has(streamId);
+    if (appendTimeMicros < subscription.fromMicros && (pendingOffset ?? endOffset) >= endOffset && !isKnown)
+      return false;
+    const isNew = !isKnown && pendingOffset === undefined;
+    dispatcher.reported(end, closeReason, isNew ? this.#unseenOffset(subscription, streamId) : undefined);
     return true;
   }
 
   /** See `GroupWorker`. Undefined for a new subscription or a replay, which miss nothing by earlier trims. */
   #unseenOffset({ id, fromMicros }: Subscription, streamId: number): number | undefined {
-    const seen = this.#ends.get(streamId);
+    const seen = this.#endOf(streamId);
     if (seen !== undefined) return seen.appendTimeMicros < fromMicros ? seen.endOffset : undefined;
     return this.#inherited.has(id) ? this.#context.local.catalogue.stream(streamId)?.creation.startOffset : undefined;
-  }
-
-  #workerOf(dispatcher: Dispatcher, name: GroupWorker["name"]): GroupWorker {
-    const known = dispatcher.workers.get(name.streamId);
-    if (known !== undefined) return known;
-    const worker = new GroupWorker(this.#context, name, name.name.endsWith(replaySuffix));
-    dispatcher.add(worker);
-    return worker;
   }
 
   #onCatalogue(events: readonly CatalogueEvent[]): void {
     for (const { kind, stream } of events) {
       if (kind !== "deleted") continue;
-      this.#deletedStreams.witness(stream, this.#ends.get(stream.id));
+      this.#deletedStreams.witness(stream, this.#endOf(stream.id));
       this.#ends.delete(stream.id);
       for (const dispatcher of this.#dispatchers.values()) orphanGroups(dispatcher, stream.id, stream);
     }
   }
 
   /** Never rejects. The next sender deletes the groups that remain. */
-  async #deleteGroups(names: readonly ConsumerName[]): Promise<void> {
+  async #deleteGroups(names: Iterable<ConsumerName>): Promise<void> {
     const { groups, log, failed } = this.#context;
-    for (let at = 0; at < names.length && !this.#isStopped; at += deletionsMax) {
-      await Promise.all(names.slice(at, at + deletionsMax).map((name) => groups.delete(log, name).catch(failed)));
+    const deletions: Promise<unknown>[] = [];
+    for (const name of names) {
+      if (this.#isStopped) break;
+      if (deletions.push(groups.delete(log, name).catch(failed)) === deletionsMax)
+        await Promise.all(deletions.splice(0));
     }
   }
 }
@@ -323,11 +385,12 @@ export class Sender {
  * @param entry Undefined if the deletion has preceded this sender.
  */
 function orphanGroups(dispatcher: Dispatcher, streamId: number, entry?: StoredStream): void {
-  const [worker, superseded] = [dispatcher.workers.get(streamId), dispatcher.superseded.get(streamId)];
-  const groups = [worker, superseded].flatMap((group) => group?.name ?? []);
-  if (groups.length === 0) return;
+  const pendingOffset = dispatcher.superseded.pendingOffset(streamId);
+  const worker = dispatcher.take(streamId);
+  const groups = [...(worker ? [worker.name] : []), ...dispatcher.superseded.take(streamId)];
+  if (worker === undefined && pendingOffset === undefined) return;
   const isAllWanted = entry !== undefined && entry.createdMicros >= dispatcher.subscription.fromMicros;
-  const recordsOffset = superseded?.pendingOffset ?? (isAllWanted ? entry.creation.startOffset : undefined);
+  const recordsOffset = pendingOffset ?? (isAllWanted ? entry.creation.startOffset : undefined);
   const firstOffset = (dispatcher.subscription.events === "closes" ? worker?.closeOffset : undefined) ?? recordsOffset;
   const missed = (finalEnd?: number) => {
     if (worker === undefined) return Math.max((finalEnd ?? 0) - (firstOffset ?? 0), 0);
@@ -337,37 +400,14 @@ function orphanGroups(dispatcher: Dispatcher, streamId: number, entry?: StoredSt
   };
   const hasStart = worker?.progress !== undefined || firstOffset !== undefined;
   dispatcher.orphans.set(streamId, { groups, hasStart, missed });
-  dispatcher.superseded.delete(streamId);
-  if (worker !== undefined) dispatcher.remove(worker);
 }
 
 /** Ends the name of a subscription's group on its dead-letter stream. That group outlasts replays from a time. */
 const replaySuffix = ".dead";
 
-function groupNameOf({ id, generation }: Subscription): string {
-  return `${id}.${generation}`;
-}
-
 function isUsed({ streamId, name }: ConsumerName, subscription: Subscription): boolean {
   const { id, replayed } = subscription;
   return name === groupNameOf(subscription) || (name === id + replaySuffix && streamId === replayed?.streamId);
-}
-
-/** Keeps a void group for its successor, if that needs it. Returns the groups to delete. */
-function retire(
-  dispatcher: Dispatcher | undefined,
-  name: ConsumerName,
-  pendingOffset: number | undefined,
-): ConsumerName[] {
-  if (dispatcher === undefined || pendingOffset === undefined || name.name.endsWith(replaySuffix)) return [name];
-  const other = dispatcher.superseded.get(name.streamId);
-  if (other !== undefined && other.pendingOffset <= pendingOffset) return [name];
-  dispatcher.superseded.set(name.streamId, { name, pendingOffset });
-  return other === undefined ? [] : [other.name];
-}
-
-function hasOtherGroups(before: Subscription, after: Subscription): boolean {
-  return before.generation !== after.generation || before.replayed?.streamId !== after.replayed?.streamId;
 }
 
 function hasUrgentFacts({ courier, subscription, uncountedTrims }: Dispatcher): boolean {

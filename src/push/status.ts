@@ -3,6 +3,7 @@
  * @module
  */
 import { create } from "@bufbuild/protobuf";
+import { counted } from "../base/units.ts";
 import type { Notice } from "../model/notice.ts";
 import {
   PushOrder,
@@ -100,9 +101,10 @@ interface Totals {
   failure: Obstacle | undefined;
 }
 
-function totalsOf({ workers, orphans }: Dispatcher): Totals {
+function totalsOf({ workers, orphans, resting, subscription }: Dispatcher): Totals {
   const retryAtMs = Number.POSITIVE_INFINITY;
-  const totals: Totals = { lag: 0, delayed: 0, retrying: 0, deleted: 0, retryAtMs, failure: undefined };
+  const deleted = subscription.events === "closes" ? 0 : resting.totals.deleted;
+  const totals: Totals = { lag: resting.totals.lag, delayed: 0, retrying: 0, deleted, retryAtMs, failure: undefined };
   for (const worker of workers.values()) {
     const { progress } = worker;
     totals.lag += worker.lag;
@@ -138,10 +140,18 @@ function stateOf(
   return { state: SubscriptionState.ACTIVE };
 }
 
+function crowding({ lacksPlaces, resting }: Dispatcher, { pairsMax }: SenderContext): Obstacle | undefined {
+  if (!lacksPlaces) return undefined;
+  const why = `the cluster has reached push_pairs_max: ${pairsMax} pairs of stream and subscription have open or delayed records`;
+  const waiting = `${counted(resting.totals.waiting, "stream")} must wait for a place`;
+  return { reason: `${waiting}, because ${why}. They continue when other streams are caught up` };
+}
+
 function whyBlocked(dispatcher: Dispatcher, totals: Totals, context: SenderContext): Obstacle | undefined {
   const { subscription, courier } = dispatcher;
   const { access, owners, nodeId } = context;
-  const ofStreams = totals.failure ?? (totals.lag > 0 ? courier.moveFailure : undefined);
+  const ofStreams =
+    totals.failure ?? (totals.lag > 0 ? courier.moveFailure : undefined) ?? crowding(dispatcher, context);
   if (subscription.pull) return ofStreams;
   const sender = `The sending node "${nodeId}"`;
   if (access === undefined) return { reason: `${sender} has no push key. Start all nodes with --push-key` };

@@ -25,6 +25,11 @@ export interface Subscription extends StoredSubscription {
   readonly name: string;
 }
 
+/** The name of the subscription's group in each of its streams. */
+export function groupNameOf({ id, generation }: Subscription): string {
+  return `${id}.${generation}`;
+}
+
 /** Returns the new state of a subscription, or undefined to delete it. It may be called again, and may throw. */
 export type SubscriptionChange = (known: Subscription | undefined) => Subscription | undefined;
 

@@ -95,6 +95,8 @@ export interface SenderContext {
   readonly memory: PushMemory;
   /** Undefined if the node has no push key. */
   readonly access: { readonly keys: PushKeys; readonly outbound: Outbound } | undefined;
+  /** See `Thresholds.pushPairsMax`. */
+  readonly pairsMax: number;
   readonly useFeature: UseFeature;
   /** Resolves unless a node is known to lack this push key. */
   readonly checkKey: (fingerprint: string, action: string) => Promise<void>;

@@ -90,6 +90,7 @@ function methodsOf(all: Awaited<ReturnType<typeof streamsOf>>) {
     audit: all.audit.bind(all),
     cursors: all.cursors.bind(all),
     entries: all.entries.bind(all),
+    nameOf: all.nameOf.bind(all),
     isDeleted: all.isDeleted.bind(all),
     getForAppend: all.getForAppend.bind(all),
     create: all.create.bind(all),

@@ -322,6 +322,10 @@ export class ClusterStreams implements Streams<ServedStream> {
     return this.get(consumersName, undefined, requester);
   }
 
+  nameOf(id: number): string | undefined {
+    return this.#local.nameOf(id);
+  }
+
   entries(): ReturnType<Streams["entries"]> {
     return this.#local.entries();
   }

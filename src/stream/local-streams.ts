@@ -505,6 +505,10 @@ export class LocalStreams implements Streams<LocalStream> {
     return this.#system(consumersName, consumerSettings);
   }
 
+  nameOf(id: number): string | undefined {
+    return this.#meta.catalogue.peek(id)?.name;
+  }
+
   entries(): Iterable<EntryFacts> {
     return this.#meta.catalogue.scan();
   }

@@ -438,6 +438,8 @@ export interface Streams<S = Stream> {
   entries(): Iterable<EntryFacts>;
   /** Whether this node knows that a stream was deleted. */
   isDeleted(id: number): boolean;
+  /** Undefined unless this node's catalogue has the stream. */
+  nameOf(id: number): string | undefined;
   /** Resolves with the stream's id. */
   delete(name: string, streamId?: number, requester?: Requester): Promise<number>;
   list(request: PageRequest, requester?: Requester): StreamPage<S>;

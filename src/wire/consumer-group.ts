@@ -1,5 +1,6 @@
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { fromCreator, type TokenCreator, toCreator } from "./catalogue.ts";
+import { byteString, FieldReader } from "./field-reader.ts";
 import {
   GroupSchema,
   PagesOwnerSchema,
@@ -200,6 +201,63 @@ export function decodeConsumerGroup(value: Uint8Array): StoredConsumerGroup {
     delayed: toPosition(message.delayed, "delayed"),
     isDelayedMaxReached: message.delayedMaxReached,
     ...(pages.id === 0 ? {} : { pages }),
+  };
+}
+
+export type GroupSettings = Pick<StoredConsumerGroup, "leaseMs" | "deadLetterStream" | "deliveriesMax" | "owner">;
+
+export type IdleGroup = GroupSettings &
+  Pick<StoredConsumerGroup, "id" | "stream" | "nextOffset" | "endOffset" | "lastLeaseId" | "deleted" | "pages">;
+
+const { field } = GroupSchema;
+const tagOf = ({ number }: { readonly number: number }, wireType: number) => number * 8 + wireType;
+const [streamTag, deadLettersTag, ownerTag] = [
+  tagOf(field.stream, 2),
+  tagOf(field.deadLetterStream, 2),
+  tagOf(field.owner, 1),
+];
+const idleNumberTags = new Set(
+  [
+    [field.id, field.leaseMs, field.deliveriesMax, field.nextOffset, field.endOffset, field.lastLeaseId, field.deleted],
+    [field.clockId, field.writtenMs, field.pagesId, field.pagesVersion, field.timedOffset],
+  ].flatMap((fields) => fields.map((each) => tagOf(each, 0))),
+);
+
+/**
+ * Reads a group in a tenth of the time of `decodeConsumerGroup`. Undefined if it has any other field than those of an
+ * `IdleGroup` and its time: an open, skipped or delayed record, a setter, or a field of a later version.
+ */
+export function readIdleGroup(value: Uint8Array): IdleGroup | undefined {
+  const reader = new FieldReader(value);
+  const numbers = new Array<number>(field.endOffset.number + 1).fill(0);
+  let [stream, deadLetterStream] = ["", ""];
+  let owner: bigint | undefined;
+  while (reader.hasMore) {
+    const tag = reader.number();
+    if (tag === streamTag) stream = byteString(reader.bytes());
+    else if (tag === deadLettersTag) deadLetterStream = byteString(reader.bytes());
+    else if (idleNumberTags.has(tag)) numbers[tag / 8] = reader.number();
+    // rule idle-group-has-no-records: a row would drop them, and they would never be delivered
+    else if (tag !== ownerTag) return undefined;
+    else {
+      owner = new DataView(value.buffer, value.byteOffset, value.length).getBigUint64(reader.at, true);
+      reader.at += 8;
+    }
+  }
+  const of = ({ number }: { readonly number: number }) => numbers[number] ?? 0;
+  const pages = { id: of(field.pagesId), version: of(field.pagesVersion), timedOffset: of(field.timedOffset) };
+  return {
+    id: of(field.id),
+    stream,
+    leaseMs: of(field.leaseMs),
+    deadLetterStream,
+    deliveriesMax: of(field.deliveriesMax),
+    owner,
+    nextOffset: of(field.nextOffset),
+    endOffset: of(field.endOffset),
+    lastLeaseId: of(field.lastLeaseId),
+    deleted: of(field.deleted),
+    pages: pages.id === 0 ? undefined : pages,
   };
 }
 

@@ -44,6 +44,7 @@ function lagging(streams: Streams): Streams {
     cursors: () => streams.cursors(),
     entries: () => streams.entries(),
     isDeleted: (id) => streams.isDeleted(id),
+    nameOf: (id) => streams.nameOf(id),
     defaults: streams.defaults,
     paused: new Map(),
     stamps: streams.stamps,

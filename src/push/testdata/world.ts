@@ -104,6 +104,7 @@ export class World {
       limits: defaultLimits,
       clock,
       isDeleted: (id) => streams.isDeleted(id),
+      nameOf: (id) => streams.nameOf(id),
     });
     const outbound = { check: async () => {}, post: (post: Post) => this.#post(post), close() {} };
     this.context = {
@@ -131,6 +132,7 @@ export class World {
       },
       local: streams,
       access: { keys, outbound },
+      pairsMax: 200_000,
       useFeature: async () => {},
       checkKey: async () => {},
       nowMicros: () => clock.nowMicros(),

@@ -119,6 +119,7 @@ export const mustHappen: readonly string[] = [
 /** Events that only the profile `packed` produces. */
 export const packingEvents: readonly string[] = [
   ...["table", "packed"].flatMap((name) => [`record written: ${name}`, `record replayed: ${name}`]),
+  "corruption planted: table, flip",
   "objects of a packed log dropped",
   "rejected: journal_snapshot_max_bytes",
   "rejected: ENOSPC_INODES",

@@ -58,6 +58,7 @@ export function gated(streams: Streams): { streams: Streams; gate: Gate } {
       cursors: () => streams.cursors(),
       entries: () => streams.entries(),
       isDeleted: (id) => streams.isDeleted(id),
+      nameOf: (id) => streams.nameOf(id),
       defaults: streams.defaults,
       paused: new Map(),
       stamps: streams.stamps,

@@ -124,6 +124,42 @@ export const frequent: readonly Mutant[] = [
     fails: "src/stream/expiry.test.ts > a stream whose move an outage has stopped",
   },
   {
+    broken: "a group's row drops its open records",
+    rule: "idle-group-has-no-records",
+    instead: "else if (tag !== ownerTag) reader.bytes();",
+    fails: "src/consumer/idle-groups.test.ts > a group with records gets no row",
+  },
+  {
+    broken: "a group becomes a row before the catalogue has its stream's name",
+    rule: "idle-group-keeps-its-stream",
+    instead: "",
+    fails: "src/consumer/idle-groups.test.ts > a group gets no row before",
+  },
+  {
+    broken: "a trim of _consumers removes the groups that are rows",
+    rule: "trim-keeps-rows",
+    instead: "const [oldest] = this.#entries.values();",
+    fails: "src/consumer/idle-groups.test.ts > rows outlast compaction",
+  },
+  {
+    broken: "a stream with open or delayed records loses its worker",
+    rule: "resting-stream-has-no-records",
+    instead: "",
+    fails: "src/push/resting.test.ts > a stream keeps its worker",
+  },
+  {
+    broken: "the close of a stream that is caught up is not delivered",
+    rule: "resting-stream-wakes-for-its-close",
+    instead: "if (endOffset <= (rest?.group?.nextOffset ?? 0)) return;",
+    fails: "src/push/resting.test.ts > a stream that is caught up has no worker",
+  },
+  {
+    broken: "busy streams keep their places from those that wait",
+    rule: "waiting-streams-get-their-turn",
+    instead: "",
+    fails: "src/push/resting.test.ts > a stream with a long backlog",
+  },
+  {
     broken: "a record that crashes its worker shares a lease of a pattern",
     rule: "pulled-suspect-is-alone",
     instead: "const isAlone = pull ? () => false : needsOwnRequest;",

@@ -16,9 +16,9 @@ test("a long series gets one line a minute, and hides neither other events nor a
   log.log("moved", "info", {}, "7 has moved");
   assert.deepEqual(lines.slice(999), [
     "999 has moved",
-    "1999 has moved (and 999 such events in the last minute)",
+    "1000 has moved (and 999 such events in the last minute)",
     "1 is lost",
-    "2999 has moved (and 999 such events in the last minute)",
+    "2000 has moved (and 999 such events in the last minute)",
     "7 has moved",
   ]);
 });

@@ -433,3 +433,18 @@ test("probes of a starting node share one check of its many streams", () => {
   node.pass(1_000);
   assert.equal(node.reason, undefined);
 });
+
+test("a check visits 10,000 streams of a long queue, and the node is ready only after all", () => {
+  const node = new Node({ 0: { follows: "b" } });
+  const queue = Object.assign(new Set<number>(), { progressAtMs: 0 });
+  for (let id = 1; id <= 25_000; id++) queue.add(id);
+  node.streams.find = () => stream(1);
+  node.sweep = { hasSwept: true, queue };
+  assert.match(`${node.reason}`, /with 25000 streams: .* and 24997 more$/);
+  queue.clear();
+  const reasons = [1, 2, 3].map(() => {
+    node.pass(1_000);
+    return node.reason?.match(/\d+/)?.[0];
+  });
+  assert.deepEqual(reasons, ["15000", "5000", undefined]);
+});

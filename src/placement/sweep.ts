@@ -199,9 +199,15 @@ export class DormantSweep {
   async #visitAll(): Promise<void> {
     const { driver, streams, intervalMs = defaultIntervalMs } = this.#options;
     const { clock } = driver.options;
-    this.#visitAtMs = clock.monotonicMs() + Math.max(intervalMs, pausePerStreamMs * driver.groupCount);
+    this.#visitAtMs = clock.monotonicMs() + intervalMs;
     this.#isVisiting = true;
-    await inSlices(clock, streams.all(), (stream) => this.#visit(stream));
+    let count = 0;
+    await inSlices(clock, streams.all(), (stream) => {
+      count += 1;
+      this.#visit(stream);
+    });
+    // It is 0 if a node has come or gone meanwhile.
+    if (this.#visitAtMs > 0) this.#visitAtMs += Math.max(pausePerStreamMs * count - intervalMs, 0);
     this.#isVisiting = false;
   }
 

@@ -392,7 +392,7 @@ export class StreamLog implements GroupMachine, CountedLog {
   /** Called when the stream's entry in the catalogue has changed. */
   changed(stored: StoredStream): void {
     const isRecovered = lastRecoveryOf(stored) !== lastRecoveryOf(this.#stored);
-    const hasBranched = stored.branches !== this.#stored.branches;
+    const hasBranched = stored.branches?.at(-1)?.micros !== this.#stored.branches?.at(-1)?.micros;
     this.#stored = stored;
     if (stored.isDeleting && !this.isDeleted) this.#phase = "deleting";
     if (hasBranched) this.watchers.wake();

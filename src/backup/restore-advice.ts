@@ -4,9 +4,13 @@
  */
 import type { Manifest } from "../archive/manifest.ts";
 import { shellWord } from "../base/shell-word.ts";
+import { counted, formatBytes, formatCount } from "../base/units.ts";
 import { resumeHint } from "../model/branch.ts";
+import { defaultLimits } from "../model/limits.ts";
+import { basicStreams } from "../model/memory-budgets.ts";
 import { consumersName } from "../model/stream-name.ts";
-import type { StoredPolicy } from "../wire/catalogue.ts";
+import { needsOf } from "../model/stream-room.ts";
+import type { CatalogueFacts, StoredPolicy } from "../wire/catalogue.ts";
 import type { RestoredLogs } from "./restore-logs.ts";
 
 interface Places {
@@ -31,7 +35,7 @@ const purgeHint =
   "Purge any CDN or caching proxy in front of the cluster: it may serve the lost records at reused offsets for a year";
 
 export function restoreAdvice(restored: RestoredLogs, places: Places): RestoreAdvice {
-  const { manifest, facts, streams } = restored;
+  const { manifest, facts } = restored;
   const { policy, archiveId } = facts;
   const start = policy
     ? "The backup has an access policy. Start a node on the folder, and let it authenticate callers as before: with --tls-cert, --tls-key and --client-ca for certificates, or with --jwt-keys for JWTs. Add --peer-cert, --peer-key and --peer-ca if it has a peer port"
@@ -42,12 +46,24 @@ export function restoreAdvice(restored: RestoredLogs, places: Places): RestoreAd
       ...(archiveId === undefined ? [] : archiveHints(manifest, places)),
       ...(policy ? [policyHint(policy)] : []),
       ...(manifest.logs.some(({ name }) => name === consumersName) ? [pushHint] : []),
-      ...(streams.length > 0 ? [pauseHint] : []),
+      ...(manifest.logs.length > 0 ? [pauseHint] : []),
       erasureHint,
       purgeHint,
     ],
     next: 'Next: start the node, and run "tailrace cluster status"',
   };
+}
+
+/** What the nodes need for this many streams. Empty if that is nothing special. */
+export function capacityWarnings(streams: number, { features }: Pick<CatalogueFacts, "features">): string[] {
+  if (streams <= basicStreams) return [];
+  const what = `The backup has ${counted(streams, "stream")}`;
+  const flag = `Start every node with --streams-max ${streams} or more`;
+  // The journals must list all streams, and only this flag enlarges them.
+  if (!features.includes("packed_streams")) return [`${what}. ${flag}.`];
+  const { memoryBytes, inodes } = needsOf(streams);
+  const needs = `Each node needs about ${formatBytes(memoryBytes)} of memory and ${formatCount(inodes)} inodes`;
+  return [`${what}. ${needs}.${streams > defaultLimits.streamsMax ? ` ${flag}.` : ""}`];
 }
 
 function policyHint({ version }: StoredPolicy): string {

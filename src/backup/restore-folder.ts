@@ -29,7 +29,7 @@ import type { Tally } from "./tally.ts";
 interface FolderOptions {
   /** Defaults to a random id. */
   readonly nodeId: string | undefined;
-  /** Runs the step that copies the logs. */
+  /** Runs the steps that take long. */
   readonly withProgress: (work: (tally: Tally) => Promise<RestoredLogs>) => Promise<RestoredLogs>;
 }
 
@@ -89,7 +89,7 @@ async function restoreInto(
   // Make the logs private: the data folder itself may be the root of a volume, and readable by everyone.
   await disk.makeFolder(`${draft}/groups`, { isPrivate: true });
 
-  const written = await writeFolder(host, draft, source, options);
+  const written = await options.withProgress((tally) => writeFolder(host, draft, source, { ...options, tally }));
   const entries = await entriesOf(draft);
   await touch(disk, `${draft}/${readyName}`);
   await disk.syncFolder(draft);
@@ -107,10 +107,10 @@ async function writeFolder(
   host: OfflineHost,
   folder: string,
   source: Source,
-  { nodeId, withProgress }: FolderOptions,
+  { nodeId, tally }: Pick<FolderOptions, "nodeId"> & { readonly tally: Tally },
 ): Promise<RestoredLogs> {
   const { disk, clock, random } = host;
-  const restored = await withProgress((tally) => restoreLogs(host, folder, source, tally));
+  const restored = await restoreLogs(host, folder, source, tally);
   const { placed, streams, emptied, settings, facts, catalogueEnd } = restored;
   const id = makeId(random, nodeId);
   const catalogue = {
@@ -147,7 +147,7 @@ async function writeFolder(
 
   const opened = await openToRepair({ ...host, path: folder, hash: systemHash });
   try {
-    await takeOver(opened, [], true);
+    await takeOver(opened, [], true, tally.step);
   } finally {
     await opened.close();
   }

@@ -57,8 +57,8 @@ export interface RestoredLogs {
   /** The backup's manifest, reduced to what was restored. */
   readonly manifest: Manifest;
   readonly placed: readonly SnapshotLog[];
-  /** By id. */
-  readonly streams: readonly StoredStream[];
+  /** The entries of the manifest's logs, by id. Each is made on demand. */
+  readonly streams: Iterable<StoredStream>;
   /** Ids of the streams that have no log. The node creates it. */
   readonly emptied: readonly number[];
   readonly settings: VersionedSettings | undefined;
@@ -81,7 +81,7 @@ interface Context extends Source {
 interface RestoredLog {
   /** The replication factor at the end of the restored log. */
   readonly factor?: number | undefined;
-  /** Ends where the restored batches do. Has only its last piece. */
+  /** Ends where the restored batches do. It may have only its last piece. */
   readonly log: CopiedLog;
   /** Undefined if the log has no batch. */
   readonly placed?: SnapshotLog;
@@ -137,8 +137,17 @@ export async function restoreLogs(
     folder,
     placed.map(({ group }) => group),
   );
-  const streams = results.flatMap((result) => entryOf(result, seen, source) ?? []).sort((a, b) => a.id - b.id);
-  const listed = results.filter(({ log }) => seen.stream(log.id) !== undefined);
+  const isKnown = ({ log }: RestoredLog) => seen.of(log.id) !== undefined;
+  for (const { log } of results.filter((result) => !isKnown(result))) {
+    const why = "the backup has neither records nor settings of it";
+    source.notify(`Stream "${log.name}" is not restored: ${why}. Create it again.`);
+  }
+  const listed = results.filter(isKnown);
+  const streams = {
+    *[Symbol.iterator]() {
+      for (const result of listed.toSorted((a, b) => a.log.id - b.log.id)) yield entryOf(result, seen, source);
+    },
+  };
   return {
     manifest: { ...manifest, logs: listed.map(({ log }) => log) },
     placed,
@@ -209,7 +218,9 @@ async function writePart(
         replayed.visit(batch);
       }
       const { start, end, bytes } = run;
-      restored = { ...log, nextOffset: end.offset, pieces: [pieceBetween(log.id, start, end, bytes.length)] };
+      const isWhole = part === undefined && end.offset === log.nextOffset;
+      const pieces = [pieceBetween(log.id, start, end, bytes.length)];
+      restored = isWhole ? log : { ...log, nextOffset: end.offset, pieces };
       tally.add(bytes.length, end.offset - start.offset);
     },
     additions: () => [
@@ -282,18 +293,8 @@ function withKeptSettings(creation: StoredCreation, source: Source): StoredCreat
 }
 
 /** A stream's entry in the new catalogue. */
-function entryOf(
-  { log, placed, damaged, factor }: RestoredLog,
-  seen: StreamsSeen,
-  source: Source,
-): StoredStream | undefined {
-  const stream = seen.stream(log.id);
-  if (stream === undefined) {
-    source.notify(
-      `Stream "${log.name}" is not restored: the backup has neither records nor settings of it. Create it again.`,
-    );
-    return undefined;
-  }
+function entryOf({ log, placed, damaged, factor }: RestoredLog, seen: StreamsSeen, source: Source): StoredStream {
+  const stream = present(seen.stream(log.id), "the stream is known");
   // A stream that has lost all its batches continues at its old end, so that no offset is reused.
   const startOffset = damaged && placed === undefined ? log.nextOffset : stream.creation.startOffset;
   const { lifetime, ...lasting } = stream;

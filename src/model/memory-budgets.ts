@@ -87,6 +87,11 @@ export function streamsInMemory(limitBytes: number, rows: StreamRows): number {
   return basicStreams + Math.round(Math.max(limitBytes - smallNodeBytes, 0) / bytesPerRow(rows));
 }
 
+/** The inverse of `streamsInMemory`, for names of usual length. */
+export function memoryForStreams(count: number): number {
+  return smallNodeBytes + Math.max(count - basicStreams, 0) * bytesPerRow({ count, catalogueBytes: 0 });
+}
+
 function bytesPerRow({ count, catalogueBytes }: StreamRows): number {
   const usualBytes = (millionStreamsBytes - smallNodeBytes) / (1_000_000 - basicStreams);
   // A follower that is far behind holds two catalogues. A small catalogue is mostly unused room.

@@ -4,7 +4,7 @@
  * @module
  */
 import { formerStreamsMax } from "./limits.ts";
-import { type StreamRows, streamsInMemory } from "./memory-budgets.ts";
+import { memoryForStreams, type StreamRows, streamsInMemory } from "./memory-budgets.ts";
 
 /** Two folders and a segment, and for some streams an index or more segments. */
 const inodesPerStream = 3.25;
@@ -36,4 +36,9 @@ export function roomOf({ streamsMax, memoryBytes, rows, availableInodes = Infini
   const onDisk = rows.count + Math.floor((availableInodes - spareInodes) / inodesPerStream);
   const streams = Math.max(Math.min(inMemory, onDisk), formerStreamsMax(streamsMax));
   return streams >= streamsMax ? undefined : { streams, scarce: inMemory <= onDisk ? "memory" : "inodes" };
+}
+
+/** What a node needs to have room for this many small streams. */
+export function needsOf(streams: number): { readonly memoryBytes: number; readonly inodes: number } {
+  return { memoryBytes: memoryForStreams(streams), inodes: Math.ceil(streams * inodesPerStream) + spareInodes };
 }

@@ -28,6 +28,13 @@ import { assumesNoPeers, dropsBytes, type LogPlan, type RepairPlan } from "./rep
 /** A small log spends its time waiting for syncs, which concurrent flushes share. */
 const logsAtOnce = 16;
 
+interface FlushOptions {
+  readonly voters: VotersSeen;
+  readonly hash: Hash;
+  readonly catalogue: Uint8Array | undefined;
+  readonly countDone: () => void;
+}
+
 /**
  * Flushes each log to its segments, up to the last batch that the repair keeps. Returns the state of each log, for the
  * snapshot that begins a new journal. The old journal remains valid throughout.
@@ -35,7 +42,7 @@ const logsAtOnce = 16;
 export async function flushLogs(
   disk: Disk,
   plan: RepairPlan,
-  { voters, hash, catalogue }: { voters: VotersSeen; hash: Hash; catalogue: Uint8Array | undefined },
+  { voters, hash, catalogue, countDone }: FlushOptions,
 ): Promise<SnapshotLog[]> {
   const { path, journal } = plan.checked;
   const logNumber = (plan.catalogue?.old?.known.logNumber ?? 0) + 1;
@@ -64,7 +71,7 @@ export async function flushLogs(
       state.generation = present(votersIn(note)[0], "the log has one voter").generation + 1;
     return [{ group, logNumber, state }];
   };
-  return logs.concat((await concurrently(plan.logs, logsAtOnce, flush)).flat());
+  return logs.concat((await concurrently(plan.logs, logsAtOnce, (kept) => flush(kept).finally(countDone))).flat());
 }
 
 /**

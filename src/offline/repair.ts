@@ -29,6 +29,7 @@ import { membersFileName, peersMarkerName } from "../log/format/format.ts";
 import { type Members, readMembers, writeMembers } from "../log/members-file.ts";
 import { draftName, exchange, isExchangeOpen, writeDraft } from "../log/recovery/new-journal.ts";
 import { keepRepaired, repairedIn } from "../log/repaired-marker.ts";
+import { type BeginStep, unshownStep } from "../model/begin-step.ts";
 import { newClusterId } from "../model/cluster-id.ts";
 import { DataFolderError } from "../model/disk-errors.ts";
 import type { LossPlan } from "../model/loss-plan.ts";
@@ -70,6 +71,7 @@ export interface RepairOptions extends RepairRequest {
   readonly saved?: LossPlan | undefined;
   /** With `newDiskId`: the new node id. */
   readonly nodeId?: string;
+  readonly step?: BeginStep;
 }
 
 const startHint = 'Next: start the node, and run "tailrace cluster status"';
@@ -114,10 +116,10 @@ export async function repairOn(host: OfflineHost, folder: string, options: Repai
     if (plan.kind === "new cluster") await disk.remove(`${folder}/${membersFileName}`);
     if (plan.kind !== "in place") await exchange(disk, folder, () => quarantine.move("journal"));
     else if (plan.correctsId) await replaceId(disk, folder, plan.checked.id.bytes);
-    const named = await applyThroughLog(host, folder, plan, print);
+    const named = await applyThroughLog(host, folder, plan, print, options.step);
     if (named > 0) await print([`this node is now the only voter of ${counted(named, "stream")}`]);
     if (plan.kind === "new cluster") await disk.remove(`${folder}/${peersMarkerName}`);
-    await confirm(disk, folder);
+    await confirm(disk, folder, options.step);
   } else if (!isRenamed) {
     // A repair that was killed may have been complete.
     if (options.saved?.losses.length) await countRepair(disk, folder);
@@ -148,7 +150,7 @@ async function nextStep(host: OfflineHost, folder: string, options: RepairOption
   const visit = voters.visit.bind(voters);
   return await checkFolder(
     { path: folder, disk },
-    { hash: systemHash, visit, alone: options.alone },
+    { hash: systemHash, visit, alone: options.alone, step: options.step },
     async (checked): Promise<Step> => {
       const plan = await planFor(checked, options, disk);
       if (options.saved && isCarriedOut(plan, options.saved)) return { kind: "carried out" };
@@ -166,7 +168,7 @@ async function nextStep(host: OfflineHost, folder: string, options: RepairOption
       }
       await print([...(plan.kind === "in place" ? startFirstLines(checked) : []), ...planLines(plan)]);
       const id = plan.kind !== "in place" ? newId(host, checked, options) : undefined;
-      const quarantine = await prepare(host, folder, plan, voters, id);
+      const quarantine = await prepare(host, folder, plan, { voters, id, step: options.step });
       if (id && options.newDiskId) await print([`node id: ${id.nodeId}`]);
       return { kind: "prepared", plan, quarantine };
     },
@@ -178,8 +180,7 @@ async function prepare(
   host: OfflineHost,
   folder: string,
   plan: RepairPlan,
-  voters: VotersSeen,
-  id: FolderId | undefined,
+  { voters, id, step = unshownStep }: { voters: VotersSeen; id: FolderId | undefined; step: BeginStep | undefined },
 ): Promise<Quarantine> {
   const { disk } = host;
   const { checked, logs } = plan;
@@ -199,7 +200,12 @@ async function prepare(
     // Without a journal, the next run would find the new catalogue after a kill, and take its voter for another node.
     if (assumesNoPeers(plan)) await quarantine.write(`${plannedFolder}/id`, [writeId(id, systemHash)]);
     const catalogue = checkpointOf(host, plan, id.diskId);
-    const logs = await flushLogs(disk, plan, { voters, hash: systemHash, catalogue });
+    const logs = await flushLogs(disk, plan, {
+      voters,
+      hash: systemHash,
+      catalogue,
+      countDone: step("flushing streams", plan.logs.length),
+    });
     const packs = checked.journal?.hasTable === true || checked.names.facts.features.includes("packed_streams");
     await writeDraft(disk, folder, systemHash, { id, logs, packs });
   }
@@ -256,7 +262,13 @@ async function replaceId(disk: Disk, folder: string, bytes: Uint8Array): Promise
  * Opens the folder as a node does, records the branches, rewinds consumers, truncates logs, changes voters, and stops cleanly. Returns the
  * number of logs with a new voter.
  */
-async function applyThroughLog(host: OfflineHost, folder: string, plan: RepairPlan, print: Print): Promise<number> {
+async function applyThroughLog(
+  host: OfflineHost,
+  folder: string,
+  plan: RepairPlan,
+  print: Print,
+  step?: BeginStep,
+): Promise<number> {
   const open = () => openToRepair({ ...host, path: folder, hash: systemHash });
   let opened = await open();
   const truncate = async (logs: readonly LogPlan[]) => {
@@ -281,7 +293,7 @@ async function applyThroughLog(host: OfflineHost, folder: string, plan: RepairPl
     await truncate(streams.filter(({ log }) => log.known.group !== consumersId));
     // rule truncated-log-keeps-vote
     if (plan.kind === "in place") for (const { log } of own) await keepVote(opened, plan, log.known.group);
-    return await takeOver(opened, plan.formerDisks, plan.kind === "new cluster");
+    return await takeOver(opened, plan.formerDisks, plan.kind === "new cluster", step);
   } finally {
     await opened.close();
   }
@@ -337,8 +349,8 @@ async function truncateLogs(folder: RepairableFolder, plan: RepairPlan, logs: re
 }
 
 /** Checks that the repair has left no corruption. */
-async function confirm(disk: Disk, folder: string): Promise<void> {
-  await checkFolder({ path: folder, disk }, { hash: systemHash }, async (checked) => {
+async function confirm(disk: Disk, folder: string, step?: BeginStep): Promise<void> {
+  await checkFolder({ path: folder, disk }, { hash: systemHash, step, takeFaultless() {} }, async (checked) => {
     if (!isCorrupt(checked)) return;
     const lines = corruptionsIn(checked).flatMap((one) => findingLines(checked, one));
     throw new Error(`the folder is still corrupt after the repair: ${lines.join("; ")}`);

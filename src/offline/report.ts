@@ -63,24 +63,23 @@ export function describeStream({ names }: CheckedFolder, group: number): string 
 
 /** The last line of the report. */
 export function summaryLine(checked: CheckedFolder, elapsedMs: number): string {
-  const { logs, bytes } = checked;
+  const { totals, bytes } = checked;
   const count = corruptionsIn(checked).length;
   const verdict = count === 0 ? "intact" : `corrupt in ${count} ${count === 1 ? "place" : "places"}`;
-  const { batches, records } = sums(checked);
+  const { logs, batches, records } = totals;
   const rate = `${formatBytes(Math.round((bytes / Math.max(elapsedMs, 1)) * 1000))}/s`;
-  const what = `${counted(logs.length, "log")}, ${counted(batches, "batch", "batches")}, ${formatRecords(records)}`;
+  const what = `${counted(logs, "log")}, ${counted(batches, "batch", "batches")}, ${formatRecords(records)}`;
   return `${verdict}: ${what}, ${formatBytes(bytes)} in ${formatSeconds(elapsedMs)}, ${rate}`;
 }
 
 /** The output of `verify --json`. Serialization drops the fields that are `undefined`. */
 export function jsonOfCheck(checked: CheckedFolder, elapsedMs: number): object {
-  const { path, journal, logs, findings, names, bytes } = checked;
+  const { path, journal, totals, findings, names, bytes } = checked;
   return {
     folder: path,
     whole: !isCorrupt(checked),
     cleanStop: journal?.isClean ?? false,
-    logs: logs.length,
-    ...sums(checked),
+    ...totals,
     bytes,
     seconds: Math.round(elapsedMs) / 1000,
     findings: findings.map((finding) => {
@@ -99,16 +98,6 @@ export function jsonOfCheck(checked: CheckedFolder, elapsedMs: number): object {
       };
     }),
   };
-}
-
-function sums({ logs }: CheckedFolder): { batches: number; records: number; tailBatches: number } {
-  const total = { batches: 0, records: 0, tailBatches: 0 };
-  for (const log of logs) {
-    total.batches += log.batches;
-    total.records += log.records;
-    total.tailBatches += log.tailBatches;
-  }
-  return total;
 }
 
 /** Escapes control characters, which could move a terminal's cursor or forge a line. */

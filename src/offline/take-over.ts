@@ -6,6 +6,7 @@ import { present } from "../base/assert.ts";
 import { concurrently } from "../base/concurrently.ts";
 import { stateless } from "../log/state/log-state.ts";
 import type { DataFolder, GroupLog } from "../log/state/types.ts";
+import { unshownStep } from "../model/begin-step.ts";
 import { resumeLog } from "../replica/sole-voter.ts";
 import { isOnlyVoter, isOwnLog, votersIn } from "../wire/own-log.ts";
 import { VotersSeen } from "./check/voters.ts";
@@ -24,7 +25,7 @@ export async function takeOver(
   folder: DataFolder,
   former: readonly Uint8Array[],
   alone: boolean,
-  progress?: (done: number, all: number) => void,
+  step = unshownStep,
 ): Promise<number> {
   const self = { diskId: folder.diskId, generation: 0 };
   const groups = [...folder.groups()].filter((group) => {
@@ -33,12 +34,12 @@ export async function takeOver(
   });
   // Each former disk has lost a journal. No replica of the old cluster reaches a new one.
   const losses = alone ? 0 : former.length;
-  let done = 0;
+  const countDone = step("changing the voters of streams", groups.length);
   await concurrently(groups, atOnce, async (group) => {
     const log = present(folder.log(group), "the group exists");
     await resumeLog(log, self, { losses });
     log.detach();
-    progress?.(++done, groups.length);
+    countDone();
   });
   return groups.length;
 }

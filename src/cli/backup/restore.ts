@@ -7,13 +7,12 @@ import { countOf, streamsOf } from "../../archive/manifest.ts";
 import { chooseBackup } from "../../backup/choice.ts";
 import { damageJson, damageLines, salvageHint } from "../../backup/damage-report.ts";
 import { expiryWarnings } from "../../backup/expiry.ts";
-import { restoreAdvice } from "../../backup/restore-advice.ts";
+import { capacityWarnings, restoreAdvice } from "../../backup/restore-advice.ts";
 import { restoreFolder } from "../../backup/restore-folder.ts";
 import { findArchive, strandedWarnings } from "../../backup/stranded.ts";
 import { shellWord } from "../../base/shell-word.ts";
 import { counted } from "../../base/units.ts";
 import { systemHost } from "../../host/host.ts";
-import { defaultLimits } from "../../model/limits.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
 import { printResult } from "../common/output.ts";
@@ -56,16 +55,14 @@ export async function restore(place: string, dataFolder: string, options: Restor
   for (const warning of expiryWarnings(expiring)) notice(warning);
   for (const warning of archive ? await strandedWarnings(archive.store, restored) : []) notice(warning);
   if (damaged.length > 0) notice(`${salvageHint}.`);
-  const streams = streamsOf(restored).length;
-  if (streams > defaultLimits.streamsMax)
-    notice(`The backup has ${countOf(restored)}. Start every node with --streams-max ${streams} or more.`);
+  for (const warning of capacityWarnings(streamsOf(restored).length, outcome.facts)) notice(warning);
   const loss = damaged.length === 0 ? "" : `, ${counted(damaged.length, "log")} damaged`;
   const lines = [
     ...damageLines(damaged, options.part),
     `restored backup ${manifest.name} of cluster ${manifest.clusterId} to ${dataFolder}: ${countOf(restored)}${loss}`,
     start,
   ];
-  const retentionPaused = outcome.streams.length > 0;
+  const retentionPaused = restored.logs.length > 0;
   const facts = {
     ...(options.json && jsonOf(restored)),
     folder: dataFolder,

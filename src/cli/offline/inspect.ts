@@ -39,14 +39,18 @@ interface Collected {
   readonly streams: Map<number, LogSummary>;
   /** Batches with the requested index, by stream. */
   readonly batches: Map<number, object>;
+  /** The rows of the logs that the check has not kept. */
+  readonly rows: StreamRow[];
 }
+
+type StreamRow = ReturnType<typeof rowOf>;
 
 /** Runs the command; resolves with the exit code. */
 export async function inspectFolder(folder: string, options: InspectOptions): Promise<number> {
   if (options.batch !== undefined && options.stream === undefined) {
     throw new CommandError("--batch needs --stream, with the name or id of a stream.", exitCodes.usage);
   }
-  const collected: Collected = { journal: new JournalFacts(), streams: new Map(), batches: new Map() };
+  const collected: Collected = { journal: new JournalFacts(), streams: new Map(), batches: new Map(), rows: [] };
   const visit = (batch: StoredBatch, place: BatchPlace) => {
     const facts = collected.streams.get(batch.group) ?? new LogSummary();
     collected.streams.set(batch.group, facts);
@@ -56,7 +60,12 @@ export async function inspectFolder(folder: string, options: InspectOptions): Pr
   const { stream } = options;
   const wants = (group: number, names: StreamsSeen) => stream === undefined || isNamed(stream, group, names);
   const visitFrame = (frame: PlacedFrame) => collected.journal.visit(frame);
-  return await checkWithProgress(folder, { wants, visit, visitFrame }, async (checked) => {
+  const takeFaultless = (log: CheckedLog) => {
+    collected.rows.push(rowOf(log, collected));
+    collected.streams.delete(log.known.group);
+  };
+  const wanted = { wants, visit, visitFrame, ...(stream === undefined && { takeFaultless }) };
+  return await checkWithProgress(folder, wanted, async (checked) => {
     const view = viewOf(checked, collected, options);
     await standardOutput().write(`${options.json ? JSON.stringify(view) : plainLines(view).join("\n")}\n`);
     if (isCorrupt(checked)) {
@@ -103,21 +112,26 @@ function folderView(checked: CheckedFolder, collected: Collected, withFrames: bo
     nodeId: id.id?.nodeId ?? "unreadable",
     diskId: id.id ? hex(id.id.diskId) : "unreadable",
     ...(journal ? { journal: journalView(journal, collected.journal, withFrames) } : {}),
-    streams: logs.map((log) => {
-      const { known, segments, end, tailBatches, records, bytes } = log;
-      const facts = collected.streams.get(known.group);
-      return {
-        id: known.group,
-        name: names.of(known.group) ?? "-",
-        segments: segments.length,
-        records,
-        bytes,
-        nextOffset: end?.offset ?? known.base.offset,
-        nextIndex: end?.index ?? known.base.index,
-        tailBatches,
-        lastAppend: timeOf(facts?.lastMicros ?? 0),
-      };
-    }),
+    streams: [...logs.map((log) => rowOf(log, collected)), ...collected.rows]
+      .sort((a, b) => a.id - b.id)
+      .map((row) => Object.assign(row, { name: names.of(row.id) ?? "-" })),
+  };
+}
+
+function rowOf(
+  { known, segments, end, tailBatches, records, bytes }: CheckedLog,
+  { streams }: Pick<Collected, "streams">,
+) {
+  return {
+    id: known.group,
+    name: "",
+    segments: segments.length,
+    records,
+    bytes,
+    nextOffset: end?.offset ?? known.base.offset,
+    nextIndex: end?.index ?? known.base.index,
+    tailBatches,
+    lastAppend: timeOf(streams.get(known.group)?.lastMicros ?? 0),
   };
 }
 

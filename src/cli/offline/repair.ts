@@ -21,7 +21,9 @@ import { corruptionsIn, findingLines, isCorrupt, jsonOfCheck, startFirstLines } 
 import { checkBootstrap } from "../../offline/small-files.ts";
 import { giveUpObservers } from "../../offline/without-observers.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
+import { notice } from "../common/notice.ts";
 import { lossLines, type PlanOptions, printPreview, readPlan, savePlan } from "../common/plan-file.ts";
+import { loggedProgress } from "../common/progress.ts";
 import { withDiskHints } from "./verify.ts";
 
 export interface RepairFlags extends RepairOptions, PlanOptions {
@@ -48,7 +50,13 @@ interface Report {
 }
 
 /** Runs the command. Resolves with the exit code, which is 0 if the folder needs no further repair, or a plan was saved. */
-export async function repairFolder(folder: string, options: RepairFlags): Promise<number> {
+export async function repairFolder(folder: string, flags: RepairFlags): Promise<number> {
+  // Lines instead of a bar, because the report is printed between the steps.
+  const progress = loggedProgress(systemClock, notice);
+  return await runAndPrint(folder, { ...flags, step: progress.step }).finally(progress.stop);
+}
+
+async function runAndPrint(folder: string, options: RepairFlags): Promise<number> {
   if (!options.json)
     return await run(folder, options, { print: (lines) => printPreview(options, [], lines.join("\n")) });
   const lines: string[] = [];
@@ -111,7 +119,7 @@ async function showPlan(folder: string, options: RepairFlags, report: Report): P
       await print(["a repair of this folder was interrupted. Run it again with --accept-loss, or with its --plan"]);
       return exitCodes.failed;
     }
-    return await checkFolder(read, { hash: systemHash, alone: options.alone }, async (checked) => {
+    return await checkFolder(read, { hash: systemHash, alone: options.alone, step: options.step }, async (checked) => {
       const plan = await planFor(checked, options, read.disk);
       report.check = jsonOfCheck(checked, systemClock.monotonicMs() - beginMs);
       const losses = lossPlanOf(plan);

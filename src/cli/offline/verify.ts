@@ -7,6 +7,7 @@ import { shellWord } from "../../base/shell-word.ts";
 import { systemClock } from "../../host/clock.ts";
 import { systemHash } from "../../host/hash.ts";
 import { isDiskFailure } from "../../log/disk/files.ts";
+import { type BeginStep, unshownStep } from "../../model/begin-step.ts";
 import { diskAdvice } from "../../model/disk-advice.ts";
 import { type CheckedFolder, type CheckOptions, checkFolder } from "../../offline/check/folder-check.ts";
 import { type ReadFolder, readingFolder } from "../../offline/check/open-folder.ts";
@@ -31,7 +32,8 @@ export interface VerifyOptions {
 /** Runs the command. Resolves with the exit code: 0 if the folder is intact, 1 if it is corrupt. */
 export async function verifyFolder(folder: string, options: VerifyOptions): Promise<number> {
   const startMs = systemClock.monotonicMs();
-  return await checkWithProgress(folder, { quiet: options.quiet === true }, async (ofLogs, { disk }) => {
+  const wanted = { quiet: options.quiet === true, takeFaultless() {} };
+  return await checkWithProgress(folder, wanted, async (ofLogs, { disk }) => {
     const checked = { ...ofLogs, findings: [...ofLogs.findings, ...(await smallFileFindings(disk, ofLogs))] };
     await printReport(checked, systemClock.monotonicMs() - startMs, options, isCorrupt(ofLogs));
     return isCorrupt(checked) ? exitCodes.failed : exitCodes.ok;
@@ -63,12 +65,17 @@ async function printReport(
 /** Locks and checks a stopped node's folder, and shows a progress bar until it calls `use`. */
 export async function checkWithProgress<T>(
   folder: string,
-  { quiet = false, ...options }: Pick<CheckOptions, "visit" | "visitFrame" | "wants"> & { quiet?: boolean },
+  {
+    quiet = false,
+    ...options
+  }: Pick<CheckOptions, "visit" | "visitFrame" | "wants" | "takeFaultless"> & { quiet?: boolean },
   use: (checked: CheckedFolder, folder: ReadFolder) => Promise<T>,
 ): Promise<T> {
-  let bar: Progress | undefined;
+  let bar: Progress | undefined = await openBar(Number.NaN, quiet, { hasRecords: false });
   let done = 0;
+  const step: BeginStep = (name, total) => (bar?.step ?? unshownStep)(name, total);
   const sized = async (bytes: number) => {
+    bar?.stop();
     bar = await openBar(bytes, quiet);
   };
   const progress = (bytes: number) => {
@@ -80,7 +87,7 @@ export async function checkWithProgress<T>(
     bar = undefined;
   };
   const check = (read: ReadFolder) =>
-    checkFolder(read, { ...options, hash: systemHash, sized, progress }, (checked) => {
+    checkFolder(read, { ...options, hash: systemHash, step, sized, progress }, (checked) => {
       stopBar();
       return use(checked, read);
     });

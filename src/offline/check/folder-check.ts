@@ -3,8 +3,8 @@
  * @module
  */
 
+import { present } from "../../base/assert.ts";
 import { concurrently } from "../../base/concurrently.ts";
-import type { DiskReads } from "../../host/disk.ts";
 import type { Hash } from "../../host/hash.ts";
 import { numberedNames } from "../../log/disk/files.ts";
 import { isVolumeEntry } from "../../log/disk/volume-entries.ts";
@@ -12,6 +12,7 @@ import { readHeader } from "../../log/format/batch-reader.ts";
 import { readFileStart } from "../../log/segments/segment-files.ts";
 import { nothingFlushed } from "../../log/state/group-state.ts";
 import type { StoredBatch } from "../../model/batch.ts";
+import { type BeginStep, unshownStep } from "../../model/begin-step.ts";
 import { votersIn } from "../../wire/own-log.ts";
 import type { Finding } from "./finding.ts";
 import { type CheckedId, checkId } from "./id-check.ts";
@@ -38,6 +39,9 @@ export interface CheckOptions {
   readonly visitFrame?: (frame: PlacedFrame) => void;
   /** Selects the logs to check; by default all. The catalogue is always checked. */
   readonly wants?: (group: number, names: StreamsSeen) => boolean;
+  /** Gets the logs about which there is nothing to say. The result then omits them, which saves 2 kB for each. */
+  readonly takeFaultless?: (log: CheckedLog) => void;
+  readonly step?: BeginStep | undefined;
   /** Called once with the total bytes to check. */
   readonly sized?: (bytes: number) => Promise<void>;
   /** Called repeatedly, each time with the bytes that were checked since the previous call. */
@@ -56,8 +60,27 @@ export interface CheckedFolder {
   readonly misplaced: readonly Misplaced[];
   readonly names: StreamsSeen;
   readonly findings: readonly Finding[];
+  /** Includes the logs that `takeFaultless` got. */
+  readonly totals: Readonly<Totals>;
   /** Bytes that were checked. */
   readonly bytes: number;
+}
+
+type Totals = Record<"logs" | "batches" | "records" | "tailBatches" | "bytes", number>;
+
+/** The ids of the logs, in ascending order. Their states are decoded on demand. */
+interface KnownLogs {
+  readonly groups: readonly number[];
+  get(group: number): KnownLog;
+}
+
+/** What is known before the logs are read. */
+interface Found {
+  readonly journal: CheckedJournal;
+  readonly names: StreamsSeen;
+  readonly places: SegmentPlaces;
+  readonly known: KnownLogs;
+  readonly totals: Totals;
 }
 
 /**
@@ -73,6 +96,7 @@ export async function checkFolder<T>(
   const { disk, path } = folder;
   const id = await checkId(disk, path, options.hash);
   const names = new StreamsSeen();
+  const totals = { logs: 0, batches: 0, records: 0, tailBatches: 0, bytes: 0 };
   if (!id.id) {
     const findings = id.finding ? [id.finding] : [];
     return await use({
@@ -83,46 +107,39 @@ export async function checkFolder<T>(
       misplaced: [],
       names,
       findings,
+      totals,
       bytes: id.bytes.length,
     });
   }
   const place = { folder: `${path}/journal`, owner: id.id, disk, hash: options.hash };
   const opened = await checkJournal(place, path, options.visitFrame);
   try {
-    const places = await SegmentPlaces.find(disk, path, options.hash);
+    const places = await SegmentPlaces.find(disk, path, options.hash, options.step);
     const journal = checkAge(opened, places);
     const known = await knownLogs(folder, { journal, places }, options);
-    const checked = await checkLogs(folder, { journal, names, places, known }, options);
+    const checked = await checkLogs(folder, { journal, names, places, known, totals }, options);
     const misplaced = misplacedOf(checked, places);
     const moved = filesOf(misplaced);
     const logs = checked.map((log) => withStrayFiles(log, places, moved));
     const findings = [
       ...(id.finding ? [id.finding] : []),
       ...journal.findings,
-      ...known.flatMap((log) => missingPrefix(log, names)),
+      ...logs.flatMap((log) => missingPrefix(log.known, names)),
       ...misplaced.map(findingOf),
       ...logs.flatMap((log) => log.findings),
-      ...(await leftovers(disk, path, logs, moved)),
+      ...(await leftovers(folder, { groups: known.groups, logs, moved }, options)),
     ];
-    const bytes = id.bytes.length + journal.bytes + logs.reduce((sum, log) => sum + log.bytes, 0);
-    return await use({ path, id, journal, logs, misplaced, names, findings, bytes });
+    const bytes = id.bytes.length + journal.bytes + totals.bytes;
+    return await use({ path, id, journal, logs, misplaced, names, findings, totals, bytes });
   } finally {
     await opened.close();
   }
 }
 
-async function checkLogs(
-  { disk, path }: ReadFolder,
-  {
-    journal,
-    names,
-    places,
-    known,
-  }: { journal: CheckedJournal; names: StreamsSeen; places: SegmentPlaces; known: readonly KnownLog[] },
-  options: CheckOptions,
-): Promise<CheckedLog[]> {
-  const { hash, visit, progress } = options;
-  const [meta, ...others] = known;
+async function checkLogs(folder: ReadFolder, found: Found, options: CheckOptions): Promise<CheckedLog[]> {
+  const { disk, path } = folder;
+  const { journal, names, places, known, totals } = found;
+  const { hash, visit, progress, takeFaultless, step = unshownStep } = options;
   const context = {
     disk,
     hash,
@@ -136,13 +153,36 @@ async function checkLogs(
     },
     ...(progress ? { progress } : {}),
   };
+  const check = async (group: number) => {
+    const log = await checkLog(known.get(group), context);
+    totals.logs += 1;
+    for (const key of ["batches", "records", "tailBatches", "bytes"] as const) totals[key] += log[key];
+    return log;
+  };
   // The catalogue comes first, because it has the names of the streams.
-  const logs = meta ? [await checkLog(meta, context)] : [];
+  const [meta] = known.groups;
+  const logs = meta === undefined ? [] : [await check(meta)];
   names.endCatalogue();
-  const waiting = others.filter(({ group }) => options.wants?.(group, names) ?? true);
-  await options.sized?.(journal.bytes + segmentBytes(places, waiting));
+  const waiting = known.groups.filter((group) => group !== meta && (options.wants?.(group, names) ?? true));
+  await options.sized?.(waiting.reduce((sum, group) => sum + segmentBytes(places, known.get(group)), journal.bytes));
   progress?.(journal.bytes);
-  return logs.concat(await concurrently(waiting, atOnce, (log) => checkLog(log, context)));
+  const countDone = step("checking streams", waiting.length);
+  await concurrently(waiting, atOnce, async (group) => {
+    const log = await check(group);
+    if (takeFaultless && (await isFaultless(folder, log, places))) {
+      takeFaultless(log);
+      names.streamFacts.delete(group);
+    } else logs.push(log);
+    countDone();
+  });
+  return logs.sort((a, b) => a.known.group - b.known.group);
+}
+
+/** Whether the log can add no finding, whichever files of other logs are misplaced. */
+async function isFaultless({ disk, path }: ReadFolder, log: CheckedLog, places: SegmentPlaces): Promise<boolean> {
+  const none = new Set<string>();
+  if (log.known.recordedBase !== undefined || withStrayFiles(log, places, none).findings.length > 0) return false;
+  return misplacedOf([log], places).length === 0 && (await leftoverFiles(disk, path, log, none)).length === 0;
 }
 
 /**
@@ -153,26 +193,26 @@ async function knownLogs(
   { disk, path }: ReadFolder,
   { journal, places }: { journal: CheckedJournal; places: SegmentPlaces },
   { hash, alone }: CheckOptions,
-): Promise<KnownLog[]> {
-  const known = new Map<number, KnownLog>();
-  for (const group of journal.groups.keys()) {
-    const log = journal.known(group);
-    if (log) known.set(group, log);
-  }
+): Promise<KnownLogs> {
+  const adopted = new Map<number, KnownLog>();
   if (journal.isCorrupt) {
     for (const name of await numberedNames(disk, `${path}/groups`)) {
       const group = Number(name);
-      const recorded = known.get(group);
+      const recorded = journal.known(group);
       if (recorded && places.segmentsOf(recorded).has(recorded.base.index)) continue;
       // Don't let a replicated log begin at a later segment: its peers might then trim records that they still have.
       // This replica must be copied from them again.
       const note = journal.groups.get(group)?.state.note;
       if (note && votersIn(note).length > 1 && !alone) continue;
       const log = await adoptedLog({ disk, path }, group, { places, hash });
-      if (log) known.set(group, recorded ? withLaterBase(recorded, log) : log);
+      if (log) adopted.set(group, recorded ? withLaterBase(recorded, log) : log);
     }
   }
-  return [...known.values()].sort((a, b) => a.group - b.group);
+  const unrecorded = [...adopted.keys()].filter((group) => !journal.groups.has(group));
+  return {
+    groups: [...journal.groups.keys(), ...unrecorded].sort((a, b) => a - b),
+    get: (group) => present(adopted.get(group) ?? journal.known(group), "the log is known"),
+  };
 }
 
 /**
@@ -218,28 +258,29 @@ function missingPrefix(log: KnownLog, { streamFacts }: StreamsSeen): Finding[] {
   return [{ kind: "damage", file: segmentPath(log, recordedBase.index), position: 0, group, what }];
 }
 
-function segmentBytes(places: SegmentPlaces, known: readonly KnownLog[]): number {
+function segmentBytes(places: SegmentPlaces, log: KnownLog): number {
   let bytes = 0;
-  for (const log of known) for (const { sizeBytes } of places.segmentsOf(log).values()) bytes += sizeBytes;
+  for (const { sizeBytes } of places.segmentsOf(log).values()) bytes += sizeBytes;
   return bytes;
 }
 
 async function leftovers(
-  disk: DiskReads,
-  path: string,
-  logs: readonly CheckedLog[],
-  misplaced: ReadonlySet<string>,
+  { disk, path }: ReadFolder,
+  { groups, logs, moved }: { groups: readonly number[]; logs: readonly CheckedLog[]; moved: ReadonlySet<string> },
+  { step = unshownStep }: CheckOptions,
 ): Promise<Finding[]> {
   const found = await foreignFiles(disk, path);
-  const groups = new Set(logs.map((log) => String(log.known.group)));
-  const folders = new Set(((await disk.list(`${path}/groups`)) ?? []).sort());
-  for (const name of folders) {
-    if (groups.has(name) || isVolumeEntry(name)) continue;
+  const folders = new Set(await disk.list(`${path}/groups`));
+  // A small log may exist only in the journal.
+  const withFolder = logs.filter((log) => folders.has(String(log.known.group)));
+  for (const group of groups) folders.delete(String(group));
+  for (const name of [...folders].filter((name) => !isVolumeEntry(name)).sort()) {
     const kind = /^\d+$/.test(name) ? "crash" : "note";
     found.push({ kind, file: `groups/${name}`, position: 0, what: "the journal has no such stream" });
   }
-  // A small log may exist only in the journal.
-  const withFolder = logs.filter((log) => folders.has(String(log.known.group)));
-  for (const log of withFolder) found.push(...(await leftoverFiles(disk, path, log, misplaced)));
-  return found;
+  const countDone = step("looking for leftovers", withFolder.length);
+  const each = await concurrently(withFolder, atOnce, (log) =>
+    leftoverFiles(disk, path, log, moved).finally(countDone),
+  );
+  return found.concat(each.flat());
 }

@@ -56,6 +56,7 @@ export function withStrayFiles(log: CheckedLog, places: SegmentPlaces, moved: Re
     if (why === undefined) return [];
     return [{ kind: "damage", file, position: 0, group: known.group, what: `the file ${why}` }];
   });
+  if (found.length === 0) return log;
   const excess = found.map(({ file }) => ({ file, position: 0 }));
   return { ...log, findings: [...log.findings, ...found], excess: [...log.excess, ...excess] };
 }

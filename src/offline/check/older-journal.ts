@@ -6,7 +6,7 @@ import { metaGroup } from "./streams-seen.ts";
 
 /** Returns the journal, marked as corrupt if it is older than a segment. */
 export function checkAge(journal: CheckedJournal, places: SegmentPlaces): CheckedJournal {
-  const newer = journal.isCorrupt ? undefined : places.all().find((file) => isNewer(journal, file, places));
+  const newer = journal.isCorrupt ? undefined : places.first((file) => isNewer(journal, file, places));
   if (!newer) return journal;
   forgetOpenTruncations(journal.groups);
   const what = `the journal is older than the streams: it does not refer to ${newer.file}. It may be from an earlier copy`;

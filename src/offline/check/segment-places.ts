@@ -4,6 +4,7 @@
  * @module
  */
 
+import { concurrently } from "../../base/concurrently.ts";
 import type { DiskReads } from "../../host/disk.ts";
 import type { Hash } from "../../host/hash.ts";
 import { numberedNames } from "../../log/disk/files.ts";
@@ -11,6 +12,7 @@ import { isVolumeEntry } from "../../log/disk/volume-entries.ts";
 import { segmentIn, whyMisnamed } from "../../log/format/batch-reader.ts";
 import { isSegmentFile, parseSegmentName, segmentName } from "../../log/format/format.ts";
 import { readFileStart, type SegmentFile } from "../../log/segments/segment-files.ts";
+import { unshownStep } from "../../model/begin-step.ts";
 import { DiskError } from "../../model/disk-errors.ts";
 
 /** Identifies the folder of a log. */
@@ -38,39 +40,48 @@ const atOnce = 16;
 
 /** All files in the folders of logs. */
 export class SegmentPlaces {
+  /** The groups whose only folder has only segments under their own names: its number, then each first index and size. */
+  readonly #tidy = new Map<number, readonly number[]>();
+  /** The files of all other groups. */
   readonly #byFolder = new Map<string, PlacedFile[]>();
-  /** The files, keyed by the stream id in their first header. */
+  /** The same files, keyed by the stream id in their first header. */
   readonly #byGroup = new Map<number, PlacedFile[]>();
 
-  private constructor(files: readonly PlacedFile[]) {
-    for (const file of files) {
-      addTo(this.#byFolder, logFolderPath(file.folder), file);
-      if (file.segment) addTo(this.#byGroup, file.segment.group, file);
-    }
-  }
-
   /** Reads the first header of each file. */
-  static async find(disk: DiskReads, path: string, hash: Hash): Promise<SegmentPlaces> {
+  static async find(disk: DiskReads, path: string, hash: Hash, step = unshownStep): Promise<SegmentPlaces> {
     const groups = (await numberedNames(disk, `${path}/groups`)).map(Number);
-    const files: PlacedFile[] = [];
-    const work = async () => {
-      for (let group = groups.shift(); group !== undefined; group = groups.shift()) {
-        for (const logNumber of (await numberedNames(disk, `${path}/groups/${group}`)).map(Number)) {
-          files.push(...(await filesIn({ disk, path, hash }, { group, logNumber })));
-        }
-      }
-    };
-    await Promise.all(Array.from({ length: atOnce }, work));
-    return new SegmentPlaces(files.sort((a, b) => (a.file < b.file ? -1 : 1)));
+    const [places, countDone] = [new SegmentPlaces(), step("finding the files of streams", groups.length)];
+    const others: PlacedFile[] = [];
+    await concurrently(groups, atOnce, async (group) => {
+      let files: PlacedFile[] = [];
+      for (const logNumber of (await numberedNames(disk, `${path}/groups/${group}`)).map(Number))
+        files = files.concat(await filesIn({ disk, path, hash }, { group, logNumber }));
+      const numbers = tidyNumbers(files.sort(byPath));
+      if (numbers) places.#tidy.set(group, numbers);
+      else for (const file of files) others.push(file);
+      countDone();
+    });
+    for (const file of others.sort(byPath)) {
+      addTo(places.#byFolder, logFolderPath(file.folder), file);
+      if (file.segment) addTo(places.#byGroup, file.segment.group, file);
+    }
+    return places;
   }
 
-  all(): readonly PlacedFile[] {
-    return [...this.#byFolder.values()].flat();
+  /** The first file, by its path, that passes a test. */
+  first(passes: (file: PlacedFile) => boolean): PlacedFile | undefined {
+    const found = [...this.#byFolder.values()].flatMap((files) => files.find(passes) ?? []);
+    for (const group of this.#tidy.keys()) {
+      const file = this.#tidyFiles(group).find(passes);
+      if (file) found.push(file);
+    }
+    return found.sort(byPath)[0];
   }
 
   /** The files in a log's folder that are named like a segment. */
   namedIn(log: LogFolder): readonly PlacedFile[] {
-    return (this.#byFolder.get(logFolderPath(log)) ?? []).filter(({ named }) => named !== undefined);
+    const files = this.#byFolder.get(logFolderPath(log)) ?? this.#tidyFiles(log.group);
+    return files.filter(({ folder, named }) => named !== undefined && folder.logNumber === log.logNumber);
   }
 
   /**
@@ -94,6 +105,30 @@ export class SegmentPlaces {
     for (const file of own) if (file.named !== undefined && !found.has(file.named)) found.set(file.named, file);
     return new Map([...found].sort(([a], [b]) => a - b));
   }
+
+  #tidyFiles(group: number): PlacedFile[] {
+    const [logNumber = 0, ...numbers] = this.#tidy.get(group) ?? [];
+    const folder = { group, logNumber };
+    return Array.from({ length: numbers.length / 2 }, (_, at) => {
+      const [firstIndex = 0, sizeBytes = 0] = numbers.slice(2 * at, 2 * at + 2);
+      const file = segmentPath(folder, firstIndex);
+      return { file, folder, sizeBytes, named: firstIndex, segment: { group, firstIndex }, misnamed: undefined };
+    });
+  }
+}
+
+/** Undefined unless each file is where it belongs. A million files as objects would take half a gigabyte. */
+function tidyNumbers(files: readonly PlacedFile[]): number[] | undefined {
+  const folder = files[0]?.folder;
+  if (folder === undefined) return undefined;
+  const isInPlace = ({ file, segment, misnamed }: PlacedFile) =>
+    segment?.group === folder.group && misnamed === undefined && file === segmentPath(folder, segment.firstIndex);
+  if (!files.every(isInPlace)) return undefined;
+  return [folder.logNumber].concat(files.flatMap(({ named = 0, sizeBytes }) => [named, sizeBytes]));
+}
+
+function byPath(a: PlacedFile, b: PlacedFile): number {
+  return a.file < b.file ? -1 : 1;
 }
 
 /** Describes a file as recovery would see it, if it were named after the segment that begins at `firstIndex`. */

@@ -3,20 +3,23 @@
  * @module
  */
 
+import { hex } from "../../base/units.ts";
 import { BatchKind, type StoredBatch } from "../../model/batch.ts";
 import { checkpointPrefixBytes, decodeCheckpoint, encodeVoters, type StoredReplica } from "../../wire/checkpoint.ts";
 import { votersIn } from "../../wire/own-log.ts";
 
 /** Collects the voters of each log from the batches that it visits. */
 export class VotersSeen {
-  readonly #voters = new Map<number, readonly StoredReplica[]>();
+  readonly #notes = new Map<number, Uint8Array>();
+  /** Most logs have the same voters. */
+  readonly #shared = new Map<string, Uint8Array>();
 
   /** The batches of each stream must be visited in order. */
   visit({ kind, group, payload }: StoredBatch): void {
-    if (kind === BatchKind.voters) this.#voters.set(group, votersIn(payload));
+    if (kind === BatchKind.voters) this.#set(group, votersIn(payload));
     if (kind !== BatchKind.checkpoint) return;
     try {
-      this.#voters.set(group, decodeCheckpoint(payload.subarray(checkpointPrefixBytes)).voters);
+      this.#set(group, decodeCheckpoint(payload.subarray(checkpointPrefixBytes)).voters);
     } catch {
       // Ignore a checkpoint that can't be decoded, and keep the voters seen so far.
     }
@@ -24,6 +27,13 @@ export class VotersSeen {
 
   /** A log's note: its voters, serialized. */
   noteOf(group: number): Uint8Array {
-    return encodeVoters(this.#voters.get(group) ?? []);
+    return this.#notes.get(group) ?? encodeVoters([]);
+  }
+
+  #set(group: number, voters: readonly StoredReplica[]): void {
+    const note = encodeVoters(voters);
+    const key = hex(note);
+    if (!this.#shared.has(key)) this.#shared.set(key, note);
+    this.#notes.set(group, this.#shared.get(key) ?? note);
   }
 }

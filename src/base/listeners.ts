@@ -7,6 +7,10 @@ type Listener = () => void;
 export class Listeners {
   #all: Listener | Set<Listener> | undefined;
 
+  get isEmpty(): boolean {
+    return this.#all === undefined;
+  }
+
   /** Adds a listener. Returns a function that removes it. */
   add(listener: Listener): () => void {
     const all = this.#all;

@@ -16,9 +16,7 @@ import type { DataFolder } from "../log/state/types.ts";
 import { readCopyRecord } from "../membership/bootstrap-file.ts";
 import { outdatedError } from "../membership/outdated-folder.ts";
 import { DataFolderError } from "../model/disk-errors.ts";
-import { formerStreamsMax } from "../model/limits.ts";
 import { rowsBytes } from "../model/memory-budgets.ts";
-import { defaultThresholds } from "../model/thresholds.ts";
 import { NotLeaderError } from "../replica/replica-errors.ts";
 import { StandaloneReplicas } from "../replica/standalone.ts";
 import { Features } from "../routing/first-use.ts";
@@ -54,7 +52,7 @@ export async function openCatalogue(context: NodeContext, ports: Ports, { folder
   const streams: LocalStreams = await openStreams({
     logs: replicating?.logs ?? new StandaloneReplicas(folder, limits),
     limits,
-    thresholds: { ...defaultThresholds, formerStreamsMax: formerStreamsMax(limits.streamsMax), ...options.thresholds },
+    thresholds: context.thresholds,
     defaults,
     clock: host.clock,
     broken: context.fault.raise,
@@ -134,8 +132,12 @@ async function join(peers: Listening, folder: DataFolder, { policy, openCalls }:
 const streamsPerShrink = 5_000;
 
 /** Takes the memory of the streams' rows from the budgets for callers. The caches keep their sizes. */
-function shrinkBudgets({ options, limits, capacity }: NodeContext, { api }: Ports, streams: LocalStreams): void {
-  let dueAt = formerStreamsMax(limits.streamsMax) + streamsPerShrink;
+function shrinkBudgets(
+  { options, limits, capacity, thresholds }: NodeContext,
+  { api }: Ports,
+  streams: LocalStreams,
+): void {
+  let dueAt = thresholds.formerStreamsMax + streamsPerShrink;
   const shrink = () => {
     if (streams.count < dueAt) return;
     dueAt = streams.count + streamsPerShrink;

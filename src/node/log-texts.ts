@@ -38,8 +38,8 @@ export function logStart(folder: DataFolder, streams: LocalStreams, logger: Logg
         "That is normal if an older version wrote this data folder. Otherwise check the disk, and verify your latest receipts",
     );
   }
-  for (const group of folder.groups()) {
-    const damage = folder.log(group)?.corruption;
+  for (const group of folder.corruptGroups()) {
+    const damage = folder.peek(group)?.corruption;
     if (damage !== undefined) logCorruption(logger, streams, group, { damage, folder: folder.path });
   }
 }

@@ -226,6 +226,7 @@ async function openPeerPort(
     serveForwarded: (exchange) => api.serve(exchange),
     denied: api.peerDenied,
     limits,
+    thresholds: context.thresholds,
     createOnAppend,
     archive: context.archive,
     health,

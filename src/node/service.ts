@@ -128,12 +128,12 @@ function startScrubber(
 function startWatches({ host, logger, disposal }: NodeContext, folder: DataFolder, streams: LocalStreams): void {
   let latestMicros = lastAppendMicros(folder);
   const appended = (id: number) => {
-    latestMicros = Math.max(latestMicros, folder.log(id)?.durableEnd.appendTimeMicros ?? 0);
+    latestMicros = Math.max(latestMicros, folder.peek(id)?.durableEnd.appendTimeMicros ?? 0);
   };
   disposal.defer("background", folder.onCommit(appended));
   const clockWatch = new ClockWatch({
     clock: host.clock,
-    streams: () => lastTimes(folder, streams),
+    streams: (afterMicros) => lastTimes(folder, streams, afterMicros),
     latestMicros: () => latestMicros,
     warn: (text) => logger.warn(text),
   });
@@ -147,11 +147,11 @@ function startWatches({ host, logger, disposal }: NodeContext, folder: DataFolde
   disposal.defer("background", () => diskWatch.stop());
 }
 
-/** The time of the last append to each local stream. */
-function* lastTimes(folder: DataFolder, streams: LocalStreams): Generator<LastTime> {
-  for (const { id, creation } of streams.catalogue.streams()) {
-    const log = folder.log(id);
-    if (log) yield { name: creation.name, micros: log.durableEnd.appendTimeMicros };
+/** The time of the last append to each local stream, if it is later than `afterMicros`. */
+function* lastTimes(folder: DataFolder, streams: LocalStreams, afterMicros: number): Generator<LastTime> {
+  for (const entry of streams.catalogue.scan()) {
+    const micros = folder.peek(entry.id)?.durableEnd.appendTimeMicros ?? 0;
+    if (micros > afterMicros) yield { name: entry.name, micros };
   }
 }
 

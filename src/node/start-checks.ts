@@ -11,9 +11,17 @@ import type { LogOptions } from "../log/state/settings.ts";
 import { diskAdvice } from "../model/disk-advice.ts";
 import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
 import { journalFileBytesFor } from "../model/journal-size.ts";
-import { defaultLimits, type Limits, limitName, limitsAtMost, optionalLimits } from "../model/limits.ts";
+import {
+  defaultLimits,
+  formerStreamsMax,
+  type Limits,
+  limitName,
+  limitsAtMost,
+  optionalLimits,
+} from "../model/limits.ts";
 import { type MemoryBudgets, memoryBudgets } from "../model/memory-budgets.ts";
 import type { StreamSettings } from "../model/stream-settings.ts";
+import { defaultThresholds, type Thresholds } from "../model/thresholds.ts";
 import type { TracingOptions } from "../model/trace.ts";
 import { builtInSettings, fillSettings } from "../stream/settings.ts";
 import type { ArchiveOptions, NodeOptions } from "./options.ts";
@@ -35,6 +43,7 @@ export function openPeerPortError(what: string, remedy = "Add --peer-cert, --pee
 export interface CheckedSettings {
   readonly limits: Limits;
   readonly budgets: MemoryBudgets;
+  readonly thresholds: Thresholds;
   /** The default settings of new streams. */
   readonly defaults: StreamSettings;
   readonly log: LogOptions;
@@ -63,7 +72,12 @@ export function checkedSettings(options: NodeOptions, host: Host): CheckedSettin
   const journalFileBytes =
     options.log?.journalFileBytes ?? journalFileBytesFor(limits.streamsMax, options.log?.journalFiles);
   const log = { ...options.log, journalFileBytes, appendQueueMaxBytes, indexMemoryBytes };
-  return { limits, budgets, defaults, log, proxies, proxyProtocolFrom };
+  const thresholds = {
+    ...defaultThresholds,
+    formerStreamsMax: formerStreamsMax(limits.streamsMax),
+    ...options.thresholds,
+  };
+  return { limits, budgets, thresholds, defaults, log, proxies, proxyProtocolFrom };
 }
 
 /** The budgets that the options name, and defaults that fit into the memory beside the rows of the streams. */

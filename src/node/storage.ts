@@ -62,6 +62,6 @@ async function checkCapacity({ host, options, logger, limits, budgets, log, data
 /** The time of the newest batch in any log, or 0. */
 export function lastAppendMicros(folder: DataFolder): number {
   let micros = 0;
-  for (const id of folder.groups()) micros = Math.max(micros, folder.log(id)?.durableEnd.appendTimeMicros ?? 0);
+  for (const id of folder.groups()) micros = Math.max(micros, folder.peek(id)?.durableEnd.appendTimeMicros ?? 0);
   return micros;
 }

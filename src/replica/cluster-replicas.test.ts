@@ -49,7 +49,8 @@ async function logsOf(
   const own = await openFolder(path);
   const creation = creationOf(state, 0, [replicaOf(replicaId("1", hexOf(own.diskId), 0)), ...others]);
   await own.create(newGroup({ group, creation, appendTimeMicros: 1 })).made;
-  const folder = replaced(own, instead(own));
+  const given = instead(own);
+  const folder = replaced(own, { peek: (id) => own.peek(id) && (given.log ?? own.log).call(own, id), ...given });
   const broken: unknown[] = [];
   const driver = new RaftDriver({
     node: "1",

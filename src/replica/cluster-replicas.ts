@@ -7,7 +7,7 @@
  */
 import { present } from "../base/assert.ts";
 import { sameBytes } from "../base/bytes.ts";
-import type { DataFolder, GroupLog, NewGroup, Vote } from "../log/state/types.ts";
+import type { DataFolder, GroupLog, LogFacts, NewGroup, Vote } from "../log/state/types.ts";
 import { isSystemName, metaGroup } from "../model/stream-name.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
 import { type NodeId, nodeOf, type ReplicaId, replicaId } from "../raft/types.ts";
@@ -20,7 +20,7 @@ import type { OpenOptions, RaftDriver } from "./raft-driver.ts";
 import { Replica, type ReplicaOptions, type SharedLimits } from "./replica.ts";
 import { isCorruption } from "./replica-errors.ts";
 import type { ReplicaGroup } from "./replica-group.ts";
-import type { NewLog, NewStream, OpenedStream, Replicas } from "./replicas.ts";
+import type { NewLog, NewStream, OpenedStream, Replicas, StreamOwner } from "./replicas.ts";
 import { resumeLog } from "./sole-voter.ts";
 import type { FailedRepair, GroupMachine, GroupState } from "./types.ts";
 
@@ -53,7 +53,6 @@ export interface ClusterReplicasOptions {
 export class ClusterReplicas implements Replicas {
   readonly isStandalone = false;
   readonly #options: ClusterReplicasOptions;
-  readonly #replicas = new Map<number, Replica>();
   /** Groups that have a local log but don't take part in replication yet. */
   readonly #opening = new Set<number>();
   readonly #removing = new Map<number, Promise<void>>();
@@ -65,6 +64,7 @@ export class ClusterReplicas implements Replicas {
   readonly #forced = new Set<number>();
   /** The name of most local replicas. They share the string. */
   readonly #firstSelf: ReplicaId;
+  #owner: StreamOwner | undefined;
   #known = 0;
   /** The end of the catalogue when this node had caught up with it. Undefined until then. */
   #caughtUpAt: number | undefined;
@@ -77,6 +77,15 @@ export class ClusterReplicas implements Replicas {
     driver.repairFailed = (group, failed) => this.#repairFailed(group, failed);
   }
 
+  follow(owner: StreamOwner): void {
+    this.#owner = owner;
+    this.#options.driver.idle.source = {
+      logOf: (group) => this.idle(group),
+      selfOf: (log) => this.#self(log),
+      open: (group) => owner.open(group),
+    };
+  }
+
   allowDormancy(): void {
     this.#options.driver.dormancy.allow();
   }
@@ -87,7 +96,7 @@ export class ClusterReplicas implements Replicas {
 
   isLeftToOthers({ id, nodes }: Pick<StoredStream, "id" | "nodes">): boolean {
     const { driver, nextLeader } = this.#options;
-    const group = driver.group(id);
+    const group = driver.peek(id);
     return nextLeader !== undefined && group !== undefined && nextLeader(group.voters, nodes) !== driver.options.node;
   }
 
@@ -95,12 +104,13 @@ export class ClusterReplicas implements Replicas {
     return this.#options.folder.groups();
   }
 
-  replica(group: number): Replica | undefined {
-    return this.#replicas.get(group);
+  corruptGroups(): Iterable<number> {
+    return this.#options.folder.corruptGroups();
   }
 
-  replicas(): Iterable<Replica> {
-    return this.#replicas.values();
+  /** Makes an idle stream resident. */
+  replica(group: number): Replica | undefined {
+    return replicaIn(this.#options.driver.group(group));
   }
 
   async prepare(streams: Iterable<StoredStream>): Promise<void> {
@@ -115,25 +125,54 @@ export class ClusterReplicas implements Replicas {
         rebuilt(id);
       });
       // Register the rebuild in `#busy`, so that `remove` waits for it.
-      const working = rebuilding.finally(() => this.#busy.delete(id));
+      const working = rebuilding.finally(() => this.#changed(id));
       this.#busy.set(id, working);
       await working;
     }
   }
 
   isHere(group: number): boolean {
-    return this.#options.folder.log(group) !== undefined;
+    return this.peek(group) !== undefined;
+  }
+
+  peek(group: number): LogFacts | undefined {
+    return this.#options.folder.peek(group);
+  }
+
+  idle(id: number): LogFacts | undefined {
+    const owner = this.#owner;
+    const log = owner?.isIdle(id) && this.#options.driver.dormancy.isAllowed ? this.peek(id) : undefined;
+    if (owner === undefined || log === undefined || this.#busy.has(id)) return undefined;
+    // Most logs have never been replaced, and are intact.
+    if (log.generation === 0 && log.corruption === undefined && !this.#beyondRepair.has(id)) return log;
+    const stream = { id, nodes: owner.nodesOf(id) };
+    return this.#isPlaceholder(stream) || this.#needsRebuild(stream) ? undefined : log;
+  }
+
+  recovered(group: number): void {
+    const { driver } = this.#options;
+    const replica = driver.peek(group);
+    // rule recovery-suspends-idle-observer: see `ReplicaGroup.recovered`
+    if (replica) driver.idle.remember(group, { mayHaveLostBatches: !replica.voters.includes(replica.self) });
   }
 
   open(stream: OpenedStream, machine: GroupMachine): Replica | undefined {
-    const log = this.#options.folder.log(stream.id);
-    if (log === undefined || this.#busy.has(stream.id) || this.#isPlaceholder(stream)) return undefined;
+    const { folder, driver, guard } = this.#options;
+    if (!this.isHere(stream.id) || this.#busy.has(stream.id) || this.#isPlaceholder(stream)) return undefined;
+    // Creating the log's objects may find it corrupt.
+    const log = present(folder.log(stream.id), `group ${stream.id} is here`);
     if (this.#needsRebuild(stream)) {
       this.#opening.add(stream.id);
       return undefined;
     }
-    const { group, replica } = this.#add(log, machine, stream.creation, { isComplete: false });
-    if (stream.id !== metaGroup && !this.#forced.delete(stream.id)) this.#options.guard?.check(group);
+    const memory = driver.idle.memoryOf(stream.id);
+    const { group, replica } = this.#add(log, machine, stream.creation, { isComplete: memory.isComplete });
+    group.recall(memory);
+    // The log may be looking up the offset of its commit index.
+    if (group.isOnDemand) replica.committed(log.knownCommit);
+    const isForced = this.#forced.delete(stream.id);
+    // rule idle-replica-meets-guard: a replica that had no objects at the start is as outdated as any other
+    if (stream.id !== metaGroup && !isForced && !memory.hasPassedGuard) guard?.check(group);
     if (!group.isDormant) {
       this.#start(group).catch((error: unknown) => this.#openFailed(group, error, this.#needsRebuild(stream)));
     } else if (this.#opening.delete(stream.id)) this.#reportKnown();
@@ -173,10 +212,9 @@ export class ClusterReplicas implements Replicas {
   }
 
   holds({ id, nodes, creation }: Pick<StoredStream, "id" | "nodes" | "creation">): boolean {
-    const { folder } = this.#options;
     // A placeholder that is closed may be becoming the only voter.
     if (this.#busy.has(id)) return true;
-    if (folder.log(id) !== undefined) return this.#isPlacedHere(nodes) || !this.#isPlaceholder({ id, nodes });
+    if (this.isHere(id)) return this.#isPlacedHere(nodes) || !this.#isPlaceholder({ id, nodes });
     // An outdated catalogue may list a stream whose log this node has already removed. A new log would have the old
     // replica's id, but not the batch that closed the stream.
     // rule create-after-catch-up: otherwise a deleted stream could accept appends again
@@ -202,16 +240,14 @@ export class ClusterReplicas implements Replicas {
     // Only a new stream is about to be written.
     const opened = this.#start(group, { made, firstVotes, staysDormant: group.isDormant && !firstVotes });
     opened.catch(() => {
-      if (this.#replicas.get(log.group) !== replica) return;
-      this.#replicas.delete(log.group);
-      driver.closeGroup(log.group);
+      if (driver.resident(log.group) === group) driver.closeGroup(log.group);
     });
     // A gate may stay shut for long, and must not hold up the creation of other logs.
     return { replica, made: group.gate ? made : opened };
   }
 
   close(group: number): Promise<number> {
-    return this.#options.endLog(group, this.#replicas.get(group));
+    return this.#options.endLog(group, this.replica(group));
   }
 
   remove(group: number): Promise<void> {
@@ -256,11 +292,17 @@ export class ClusterReplicas implements Replicas {
   async #whileClosed(group: number, why: string, work: () => Promise<void>): Promise<void> {
     const running = this.#busy.get(group);
     if (running) return await running;
-    this.#replicas.delete(group);
     this.#options.driver.closeGroup(group, why);
-    const working = work().finally(() => this.#busy.delete(group));
+    const working = work().finally(() => this.#changed(group));
     this.#busy.set(group, working);
     await working;
+  }
+
+  /** Work on a closed log has ended. The next comparison with other nodes must cover it. */
+  #changed(group: number): void {
+    const { idle, dormancy } = this.#options.driver;
+    this.#busy.delete(group);
+    if (!this.#removing.has(group)) idle.remember(group, { lastChange: dormancy.nextChange() });
   }
 
   known(belowIndex: number): void {
@@ -278,7 +320,6 @@ export class ClusterReplicas implements Replicas {
     const mayBeDormant = creation !== undefined && !isSystemName(creation.name);
     const group = this.#options.driver.add(log, this.#self(log), { mayBeDormant });
     const replica = new Replica({ consensus: group, machine, shared: this.#options.shared, ...options });
-    this.#replicas.set(log.group, replica);
     return { group, replica };
   }
 
@@ -292,7 +333,7 @@ export class ClusterReplicas implements Replicas {
    * the sole voter or the stream is placed on only one node.
    */
   #needsRebuild({ id, nodes }: Pick<StoredStream, "id" | "nodes">): boolean {
-    const log = this.#options.folder.log(id);
+    const log = this.peek(id);
     const isBusy = this.#busy.has(id) || this.#removing.has(id);
     if (log === undefined || isBusy || this.#isSoleVoter(log)) return false;
     return this.#beyondRepair.has(id) || (nodes.length > 1 && log.corruption !== undefined);
@@ -300,15 +341,15 @@ export class ClusterReplicas implements Replicas {
 
   /** Whether a corrupt log's records are on other nodes, or a recovery has given them up for the log's empty successor. */
   #mayDiscard({ id, soleVoter }: StoredStream): boolean {
-    const { folder, isHeldElsewhere } = this.#options;
-    const { generation } = present(folder.log(id), `group ${id} is here`);
+    const { isHeldElsewhere } = this.#options;
+    const { generation } = present(this.peek(id), `group ${id} is here`);
     const isGivenUp = soleVoter?.replica === this.#self({ generation: generation + 1 });
     if (isGivenUp || isHeldElsewhere === undefined) return true;
     // An outdated entry may lack a recovery, and the log would be deleted instead of quarantined.
     return isHeldElsewhere(id) && this.isCatalogueCurrent;
   }
 
-  #isSoleVoter({ note, generation }: GroupLog): boolean {
+  #isSoleVoter({ note, generation }: LogFacts): boolean {
     const [voter, ...others] = decodeVoters(note);
     if (voter === undefined || others.length > 0) return false;
     return voter.generation === generation && sameBytes(voter.diskId, this.#options.folder.diskId);
@@ -326,7 +367,7 @@ export class ClusterReplicas implements Replicas {
    * the new id is not among them. So the replica stays out until the stream is known to be placed on this node.
    */
   #isPlaceholder({ id, nodes }: Pick<StoredStream, "id" | "nodes">): boolean {
-    const log = this.#options.folder.log(id);
+    const log = this.peek(id);
     if (id === metaGroup || log === undefined || log.generation === 0 || log.durableEnd.index > 1) return false;
     return !this.isCatalogueCurrent || (nodes.length > 0 && !this.#isPlacedHere(nodes));
   }
@@ -368,8 +409,7 @@ export class ClusterReplicas implements Replicas {
    * voters can't repair it.
    */
   #awaitRebuild(group: number): void {
-    const replica = this.#replicas.get(group);
-    this.#replicas.delete(group);
+    const replica = replicaIn(this.#options.driver.resident(group));
     this.#options.driver.closeGroup(group, "the log is corrupt on this node");
     this.#opening.add(group);
     this.#reportKnown();
@@ -378,7 +418,6 @@ export class ClusterReplicas implements Replicas {
 
   async #remove(group: number): Promise<void> {
     const { driver, folder } = this.#options;
-    this.#replicas.delete(group);
     driver.closeGroup(group);
     // The group may have been waiting for a rebuild.
     this.#opening.delete(group);
@@ -387,7 +426,7 @@ export class ClusterReplicas implements Replicas {
     // Wait for other work on this log, but ignore its failure: the removal may succeed even if the disk was too full
     // for that work.
     await this.#busy.get(group)?.catch(() => {});
-    if (folder.log(group) !== undefined) await folder.remove(group, { mayWait: true });
+    if (this.isHere(group)) await folder.remove(group, { mayWait: true });
   }
 
   /**
@@ -399,6 +438,10 @@ export class ClusterReplicas implements Replicas {
     for (const group of this.#opening) below = Math.min(below, group);
     this.#options.driver.submit({ kind: "known", below });
   }
+}
+
+function replicaIn(group: ReplicaGroup | undefined): Replica | undefined {
+  return group?.machine instanceof Replica ? group.machine : undefined;
 }
 
 export function groupOf(stream: StoredStream): NewGroup {

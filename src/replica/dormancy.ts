@@ -11,21 +11,18 @@ import type { Timer } from "../host/clock.ts";
 import type { Group } from "../raft/group.ts";
 import type { Input } from "../raft/inputs.ts";
 import type { RaftNode } from "../raft/node.ts";
-import { diskOf, type LogEnd, type ReplicaId } from "../raft/types.ts";
+import { diskOf } from "../raft/types.ts";
 import type { RaftDriverOptions } from "./driver-options.ts";
+import type { IdleReplicas, ReplicaFacts } from "./idle-replicas.ts";
 import type { Consensus, ReplicaMachine } from "./types.ts";
 
 /** The members of `ReplicaGroup` that this module uses. That class documents them. */
 interface Sleeper extends Consensus {
-  readonly self: ReplicaId;
   readonly state: Group | undefined;
   readonly machine: Pick<ReplicaMachine, "isClosed" | "wasRead"> | undefined;
-  readonly voters: readonly ReplicaId[];
-  readonly last: LogEnd;
-  readonly hasUncommitted: boolean;
-  readonly gate: Promise<void> | undefined;
   lastChange: number;
   wasCurrent: boolean;
+  sameEnds: number;
   sleep(): boolean;
   onRole(listener: () => void): () => void;
 }
@@ -34,7 +31,9 @@ interface Driver {
   readonly core: RaftNode;
   readonly options: RaftDriverOptions;
   readonly isStopped: boolean;
-  group(group: number): Sleeper | undefined;
+  readonly idle: Pick<IdleReplicas, "remember">;
+  resident(group: number): Sleeper | undefined;
+  peek(group: number): ReplicaFacts | undefined;
   submit(input: Input): void;
 }
 
@@ -54,8 +53,6 @@ export class Dormancy {
   readonly #driver: Driver;
   /** Only replicas that are awake. */
   readonly #times = new WeakMap<Sleeper, { readonly wokeAtMs: number; readAtMs: number }>();
-  /** For dormant replicas that aren't current yet: a bit for each voter whose log has ended at the same place. */
-  readonly #sameEnds = new WeakMap<Sleeper, number>();
   #timer: Timer | undefined;
   #changes = 0;
 
@@ -97,7 +94,7 @@ export class Dormancy {
 
   slept(replica: Sleeper): void {
     this.#times.delete(replica);
-    this.#sameEnds.delete(replica);
+    replica.sameEnds = 0;
     replica.lastChange = this.nextChange();
   }
 
@@ -109,7 +106,7 @@ export class Dormancy {
 
   /** Whether no reader, and no other replica, has lately depended on a group's replica. */
   checkUnread(group: number): boolean {
-    const replica = this.#driver.group(group);
+    const replica = this.#driver.resident(group);
     const [times, nowMs] = [replica && this.#times.get(replica), this.#nowMs];
     if (replica === undefined || times === undefined) return false;
     if (replica.machine?.wasRead?.() || replica.state?.pendingFetches.size) times.readAtMs = nowMs;
@@ -134,19 +131,19 @@ export class Dormancy {
    * election.
    */
   sameEndOn(group: number, disk: string): void {
-    const replica = this.#driver.group(group);
+    const replica = this.#driver.peek(group);
     if (replica === undefined) return;
     // An empty log also equals that of a new replica, which says nothing about the voter that it replaces.
     if (replica.wasCurrent || !replica.isDormant || replica.hasUncommitted || replica.last.term === 0) return;
-    // An old disk may only seem to be the sole voter.
-    if (replica.gate && replica.isSoleVoter) return;
+    if (replica.awaitsGuard) return;
     const { voters, self } = replica;
-    let same = this.#sameEnds.get(replica) ?? 0;
+    let same = replica.sameEnds;
     for (const [at, voter] of voters.entries()) if (voter === self || diskOf(voter) === disk) same |= 1 << at;
     // rule all-voters-confirm-the-end: the voter that is missing may be the only one left with later batches
-    replica.wasCurrent = same === 2 ** voters.length - 1;
-    if (replica.wasCurrent) this.#sameEnds.delete(replica);
-    else this.#sameEnds.set(replica, same);
+    const learned = { wasCurrent: same === 2 ** voters.length - 1, sameEnds: same };
+    const resident = this.#driver.resident(group);
+    if (resident) Object.assign(resident, learned);
+    else this.#driver.idle.remember(group, learned);
   }
 
   get #nowMs(): number {
@@ -161,7 +158,7 @@ export class Dormancy {
     const nowMs = this.#nowMs;
     let sleeps = 0;
     for (const g of core.groups()) {
-      const replica = driver.group(g.group);
+      const replica = driver.resident(g.group);
       const lingers = core.groupCount <= settings.lingeringMaxGroups && !replica?.machine?.isClosed;
       if (core.isIdle(g, nowMs, lingers ? settings.lingerMs : 0) && replica?.sleep()) sleeps += 1;
       if (sleeps === sleepsMax) return true;

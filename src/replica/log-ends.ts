@@ -4,6 +4,7 @@
  */
 import type { ChangeCursor } from "../model/change-cursor.ts";
 import type { LogEnd } from "../raft/types.ts";
+import type { ReplicaFacts } from "./idle-replicas.ts";
 import type { RaftDriver } from "./raft-driver.ts";
 
 export interface GroupEnd extends LogEnd {
@@ -33,8 +34,12 @@ const endsPerPageMax = 5_000;
 export function reportEnds(driver: RaftDriver, { since, fromGroup }: EndsRequest, maxCount = endsPerPageMax): EndsPage {
   const { startedMicros, options } = driver;
   const after = since?.startedMicros === startedMicros ? since.change : 0;
-  const changed = [];
-  for (const replica of driver.groups()) {
+  const changed: ReplicaFacts[] = [];
+  for (const group of after === 0 ? options.folder.groups(fromGroup) : driver.idle.changedSince(after, fromGroup)) {
+    const replica = driver.resident(group) ? undefined : driver.peek(group);
+    if (replica && changed.push(replica) > maxCount) break;
+  }
+  for (const replica of driver.residents()) {
     if (replica.group >= fromGroup && (replica.lastChange >= after || !replica.isDormant)) changed.push(replica);
   }
   changed.sort((a, b) => a.group - b.group);

@@ -10,7 +10,7 @@ import { joinBytes } from "../base/bytes.ts";
 import { none, pushed } from "../base/lists.ts";
 import { Semaphore } from "../base/semaphore.ts";
 import type { Timer } from "../host/clock.ts";
-import type { GroupLog } from "../log/state/types.ts";
+import type { GroupLog, LogFacts } from "../log/state/types.ts";
 import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
 import { TailraceError } from "../model/errors.ts";
 import { wakes } from "../raft/early-calls.ts";
@@ -22,10 +22,11 @@ import type { BatchInfo, FollowerMessage, LeaderMessage, NodeId, RaftCall, Repli
 import { Dormancy } from "./dormancy.ts";
 import type { RaftDriverOptions } from "./driver-options.ts";
 import { FullDisks } from "./full-disks.ts";
+import { IdleReplicas, type ReplicaFacts, type ReplicaMemory } from "./idle-replicas.ts";
 import { createdGroup, loadGroup, storedVoters } from "./load-group.ts";
 import { receive, runLogEffect } from "./log-effects.ts";
 import type { StoredRange } from "./peer-net.ts";
-import { type GroupDriver, type ReplicaFacts, ReplicaGroup } from "./replica-group.ts";
+import { type GroupDriver, ReplicaGroup } from "./replica-group.ts";
 
 type GroupEffect = Exclude<
   Effect,
@@ -50,15 +51,22 @@ export class RaftDriver implements GroupDriver {
   readonly options: RaftDriverOptions;
   readonly dormancy: Dormancy = new Dormancy(this);
   readonly fullDisks: FullDisks;
+  readonly idle: IdleReplicas = new IdleReplicas((log, self) => this.votersOf(log, self));
   /** Tells this process from the node's earlier ones, even if its data folder was restored from an older copy. */
   readonly startedMicros: number;
   /** Called if a dormant replica can't be loaded. It stays dormant, unless the callback closes it. */
   wakeFailed: (replica: ReplicaGroup, error: unknown) => void = (_, error) => this.reportIfBug(error);
   /** Called when the other voters couldn't repair a log. The repair is retried unless the callback closes the group. */
   repairFailed: GroupDriver["repairFailed"] = () => {};
+  /** The replicas that have objects. */
   readonly #groups = new Map<number, ReplicaGroup>();
   readonly #opening = new Semaphore(openingMax);
   readonly #sharedVoters = new Map<string, readonly ReplicaId[]>();
+  /** Saves building the key of `#sharedVoters`. The logs without objects share their notes. */
+  readonly #votersByNote = new WeakMap<
+    Uint8Array,
+    { readonly self: ReplicaId; readonly voters: readonly ReplicaId[] }
+  >();
   #inputs: Input[] = [];
   #isRunning = false;
   #isScheduled = false;
@@ -68,7 +76,8 @@ export class RaftDriver implements GroupDriver {
   constructor(options: RaftDriverOptions) {
     this.options = options;
     this.startedMicros = options.clock.nowMicros();
-    const isDormant = (group: number) => this.#groups.get(group)?.isDormant === true;
+    const isDormant = (group: number) =>
+      this.#groups.get(group)?.isDormant ?? this.idle.source?.logOf(group) !== undefined;
     const isOpening = (group: number) => this.#groups.get(group)?.isOpening === true;
     this.core = new RaftNode({ settings: options.settings, random: options.random, isDormant, isOpening });
     this.fullDisks = new FullDisks(this.core, options);
@@ -97,6 +106,7 @@ export class RaftDriver implements GroupDriver {
       if (!replica.isWanted) return;
       if (replica.gate) {
         await replica.gate;
+        replica.gate = undefined;
         if (!replica.isOpen) return;
       }
       if (!made) while (!(await this.#load(replica))) await this.sleep(openRetryMs);
@@ -136,18 +146,26 @@ export class RaftDriver implements GroupDriver {
   }
 
   /** The voters according to a log. Equal sets are the same array, so they cost no memory for each replica. */
-  votersOf({ note }: Pick<GroupLog, "note">, self: ReplicaId): readonly ReplicaId[] {
+  votersOf({ note }: Pick<LogFacts, "note">, self: ReplicaId): readonly ReplicaId[] {
+    const known = this.#votersByNote.get(note);
+    if (known?.self === self) return known.voters;
     const key = self + String.fromCharCode(...note);
-    const shared = this.#sharedVoters.get(key);
-    if (shared) return shared;
-    const voters = storedVoters(note, self);
+    const voters = this.#sharedVoters.get(key) ?? storedVoters(note, self);
     setNewest(this.#sharedVoters, key, voters, sharedVotersMax);
+    this.#votersByNote.set(note, { self, voters });
     return voters;
+  }
+
+  /** Forgets the objects of a dormant replica. */
+  drop({ group }: ReplicaGroup, memory: ReplicaMemory): void {
+    this.idle.remember(group, memory);
+    this.#groups.delete(group);
   }
 
   /** Closes a group. @param why The error message for requests that are still waiting. */
   closeGroup(group: number, why = "the stream was deleted"): void {
     const replica = this.#groups.get(group);
+    this.idle.forget(group);
     if (!replica) return;
     this.submit({ kind: "close", group });
     this.#groups.delete(group);
@@ -156,6 +174,8 @@ export class RaftDriver implements GroupDriver {
 
   /** Makes an idle replica resident, so a pass over all streams must use `peek`. */
   group(group: number): ReplicaGroup | undefined {
+    const { source } = this.idle;
+    if (!this.#groups.has(group) && source?.logOf(group)) source.open(group);
     return this.#groups.get(group);
   }
 
@@ -166,16 +186,16 @@ export class RaftDriver implements GroupDriver {
 
   /** Creates nothing. The result is valid until the next `await`. */
   peek(group: number): ReplicaFacts | undefined {
-    return this.#groups.get(group);
+    return this.#groups.get(group) ?? this.idle.peek(group);
   }
 
-  /** All replicas, awake or not. */
-  groups(): Iterable<ReplicaGroup> {
+  /** The replicas that have objects, awake or not. */
+  residents(): Iterable<ReplicaGroup> {
     return this.#groups.values();
   }
 
   get groupCount(): number {
-    return this.#groups.size;
+    return this.options.folder.groupCount;
   }
 
   get isStopped(): boolean {
@@ -226,12 +246,12 @@ export class RaftDriver implements GroupDriver {
   called(from: NodeId, calls: readonly RaftCall[]): void {
     this.submit({ kind: "called", from, calls });
     // The core keeps these calls until the replicas are loaded.
-    for (const call of calls) if (wakes(call)) this.#groups.get(call.group)?.wake();
+    for (const call of calls) if (wakes(call)) this.group(call.group)?.wake();
   }
 
   /** Reads committed batches from index `from` on, for another replica that is repairing its log. */
   async range(group: number, from: number, maxBytes: number): Promise<StoredRange> {
-    const replica = this.#groups.get(group);
+    const replica = this.group(group);
     if (!replica) return { batches: new Uint8Array(0), baseIndex: 0 };
     const { log, voters, self } = replica;
     // An observer gets only committed batches. After a restart only a leader could tell it so, and the one voter may be asking.

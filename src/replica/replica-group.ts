@@ -11,7 +11,7 @@ import { Listeners } from "../base/listeners.ts";
 import { none, orNone, pushed } from "../base/lists.ts";
 import type { Timer } from "../host/clock.ts";
 import { noteMaxBytes } from "../log/format/format.ts";
-import type { AppendedBatch, GroupLog, LogPosition, Proposal, StateMachine } from "../log/state/types.ts";
+import type { AppendedBatch, GroupLog, LogFacts, LogPosition, Proposal, StateMachine } from "../log/state/types.ts";
 import { RolledBackError } from "../log/write/rolled-back.ts";
 import { type BatchHeader, BatchKind } from "../model/batch.ts";
 import { votersAtReserve } from "../model/disk-advice.ts";
@@ -41,6 +41,7 @@ import { beforeOf, nameOf, replicaOf } from "./core-batch.ts";
 import type { Dormancy } from "./dormancy.ts";
 import type { RaftDriverOptions } from "./driver-options.ts";
 import type { FullDisks } from "./full-disks.ts";
+import type { ReplicaMemory } from "./idle-replicas.ts";
 import type { LoadedGroup } from "./load-group.ts";
 import { moveBase } from "./move-base.ts";
 import { isCorruption, NotLeaderError, OutcomeUnknownError, RejectedError } from "./replica-errors.ts";
@@ -73,9 +74,10 @@ export interface GroupDriver {
   readonly isStopped: boolean;
   readonly isAtRest: boolean;
   repairFailed(replica: ReplicaGroup, failed: FailedRepair): void;
-  group(group: number): ReplicaGroup | undefined;
+  resident(group: number): ReplicaGroup | undefined;
+  drop(replica: ReplicaGroup, memory: ReplicaMemory): void;
   wake(replica: ReplicaGroup): void;
-  votersOf(log: GroupLog, self: ReplicaId): readonly ReplicaId[];
+  votersOf(log: LogFacts, self: ReplicaId): readonly ReplicaId[];
   submit(input: Input): void;
   submitLater(group: number, input: GroupInput): void;
   appended(group: number, batch: BatchInfo): void;
@@ -84,26 +86,6 @@ export interface GroupDriver {
   reportIfBug(error: unknown): void;
   sleep(ms: number): Promise<void>;
 }
-
-/** What is known of a replica without creating its objects. */
-export type ReplicaFacts = Readonly<
-  Pick<
-    ReplicaGroup,
-    | "group"
-    | "self"
-    | "state"
-    | "voters"
-    | "last"
-    | "storedCommit"
-    | "hasUncommitted"
-    | "isOnDemand"
-    | "isDormant"
-    | "isOpening"
-    | "isSoleVoter"
-    | "lastChange"
-    | "wasCurrent"
-  >
->;
 
 /** Long, because on a full disk the trims of thousands of logs may be waiting. */
 const trimRetryMs = 5_000;
@@ -133,6 +115,8 @@ export class ReplicaGroup implements StateMachine, Consensus {
   lastChange: number;
   /** The commit index was current when the replica fell asleep, or `Dormancy.sameEndOn` has shown that it is. */
   wasCurrent = false;
+  /** While it is dormant and not current: a bit for each voter whose log has ended at the same place. */
+  sameEnds = 0;
   readonly #mayBeDormant: boolean;
   /** Undefined until `attach` is called. */
   #replica: ReplicaMachine | undefined;
@@ -182,7 +166,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
 
   /** Whether this replica still takes part in replication. */
   get isOpen(): boolean {
-    return this.driver.group(this.group) === this && !this.driver.isStopped;
+    return this.driver.resident(this.group) === this && !this.driver.isStopped;
   }
 
   get group(): number {
@@ -199,7 +183,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
   }
 
   /** Undefined until `attach` is called. */
-  get machine(): Pick<ReplicaMachine, "isClosed" | "isArchiving" | "wasRead"> | undefined {
+  get machine(): ReplicaMachine | undefined {
     return this.#replica;
   }
 
@@ -226,6 +210,46 @@ export class ReplicaGroup implements StateMachine, Consensus {
   get storedCommit(): number {
     const { knownCommit, commit, base } = this.log;
     return Math.max(this.isOnDemand ? knownCommit : commit.index, base.index + 1);
+  }
+
+  /** Whether this replica may only seem to be the sole voter, because its disk is an old copy. */
+  get awaitsGuard(): boolean {
+    return this.gate !== undefined && this.isSoleVoter;
+  }
+
+  get mayDrop(): boolean {
+    const isBusy =
+      this.isOpening || this.changing > 0 || this.#waiting.length > 0 || this.#listeners?.isEmpty === false;
+    return this.isDormant && this.isOpen && !isBusy && !this.awaitsGuard && !this.isStuck;
+  }
+
+  drop(isComplete: boolean): void {
+    const { lastChange, sameEnds, wasCurrent, laterVoters, voters, mayHaveLostBatches } = this;
+    // The offset of a commit index in the middle of the log takes a read, until which readers would see less.
+    const isCommitted = !this.hasUncommitted;
+    this.driver.drop(this, {
+      // rule idle-replica-keeps-last-change: otherwise its peers would never learn that they are behind
+      lastChange,
+      sameEnds,
+      wasCurrent: wasCurrent && isCommitted,
+      isComplete: isComplete && isCommitted,
+      hasPassedGuard: this.gate === undefined,
+      mayHaveLostBatches,
+      // rule idle-replica-keeps-later-voters: otherwise an outdated sole voter would lead
+      laterVoters: laterVoters?.voters === voters ? laterVoters : undefined,
+    });
+    this.end("the stream is idle");
+    this.log.detach();
+  }
+
+  /** Continues where the dropped objects of this replica have ended. */
+  recall({ lastChange, sameEnds, wasCurrent, laterVoters, mayHaveLostBatches }: ReplicaMemory): void {
+    this.lastChange = lastChange;
+    this.sameEnds = sameEnds;
+    this.wasCurrent = wasCurrent;
+    this.laterVoters = laterVoters;
+    // rule idle-observer-stays-suspended: it may have records that a recovery has given up
+    this.#mayHaveLostBatches = mayHaveLostBatches;
   }
 
   get hasEnded(): boolean {

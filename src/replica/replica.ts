@@ -246,6 +246,24 @@ export class Replica implements ReplicaMachine {
     return new Promise((resolve, reject) => this.#wait({ term, proposal, resolve, reject }));
   }
 
+  /** Whether no append and no load is under way. */
+  get isAtRest(): boolean {
+    const isWriting = this.#isPreparing || this.#submitted > 0 || this.#log.end.index !== this.#log.durableEnd.index;
+    return !isWriting && this.#loading === undefined;
+  }
+
+  /** Whether anything would miss this object. A corrupt log keeps it, because the repair may begin at any time. */
+  get isInUse(): boolean {
+    const hasListeners =
+      this.#commitListenerCount > 0 || this.#wakers?.isEmpty === false || this.#leadershipListeners?.isEmpty === false;
+    return hasListeners || !this.#consensus.mayDrop || !this.isAtRest || this.isCorrupt;
+  }
+
+  /** See `Consensus.drop`. */
+  drop(): void {
+    this.#consensus.drop(!this.isIncomplete);
+  }
+
   /** Frees the memory of the producers until the next append. Returns false if appends are under way. */
   unloadProducers(): boolean {
     const { durableEnd, knownCommit, appliedEnd } = this.#log;

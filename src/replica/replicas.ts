@@ -2,6 +2,7 @@
  * The replicas of a node, as `stream/` uses them. `standalone.ts` and `cluster-replicas.ts` implement the interface.
  * @module
  */
+import type { LogFacts } from "../log/state/types.ts";
 import type { StoredCreation, StoredStream } from "../wire/catalogue.ts";
 import type { Replica } from "./replica.ts";
 import type { GroupMachine, GroupState } from "./types.ts";
@@ -23,18 +24,37 @@ export interface NewStream {
   readonly nodes: readonly string[];
 }
 
+/** The owner of the streams' objects. A replica has objects only while its stream has. */
+export interface StreamOwner {
+  /** Whether the catalogue has the stream, and the stream has no objects. */
+  isIdle(id: number): boolean;
+  nodesOf(id: number): readonly string[];
+  /** Creates the stream's objects, which calls `Replicas.open`. */
+  open(id: number): void;
+}
+
 /** The replicas of this node. */
 export interface Replicas {
   /** If true, no other node creates groups, so a group that is missing from the catalogue will never appear in it. */
   readonly isStandalone: boolean;
   /** Whether this node has caught up with the catalogue since it started. From then on `holds` depends only on the entry. */
   readonly isCatalogueCurrent: boolean;
-  /** Groups that have a log on this node. */
+  /** Must be called before the first stream is opened. */
+  follow(owner: StreamOwner): void;
+  /** Groups that have a log on this node, in ascending order. */
   groups(): Iterable<number>;
+  /** Those among them whose logs are known to be corrupt. */
+  corruptGroups(): Iterable<number>;
   /** Rebuilds the corrupt logs of these streams, once other nodes have their records. The logs must not be open. */
   prepare(streams: Iterable<StoredStream>): Promise<void>;
   /** Whether a group has a log on this node, in any state. */
   isHere(group: number): boolean;
+  /** That log. Creates no objects. */
+  peek(group: number): LogFacts | undefined;
+  /** Like `peek`, for a stream without objects. Undefined unless `open` would succeed. */
+  idle(group: number): LogFacts | undefined;
+  /** `Replica.recovered` for a stream without objects. */
+  recovered(group: number): void;
   /** From now on the idle groups of a cluster are dormant, except those of system streams. */
   allowDormancy?(): void;
   /** See `DataFolder.allowPacking`. */

@@ -6,7 +6,15 @@
  * @module
  */
 
-import type { AppendedBatch, DataFolder, GroupLog, LogPosition, Proposal, StateMachine } from "../log/state/types.ts";
+import type {
+  AppendedBatch,
+  DataFolder,
+  GroupLog,
+  LogFacts,
+  LogPosition,
+  Proposal,
+  StateMachine,
+} from "../log/state/types.ts";
 import { type BatchHeader, BatchKind } from "../model/batch.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
 import { TailraceError } from "../model/errors.ts";
@@ -47,11 +55,27 @@ export class StandaloneReplicas implements Replicas {
     this.#folder.allowPacking(staysListed);
   }
 
+  corruptGroups(): Iterable<number> {
+    return this.#folder.corruptGroups();
+  }
+
   async prepare(): Promise<void> {}
 
   isHere(group: number): boolean {
-    return this.#folder.log(group) !== undefined;
+    return this.peek(group) !== undefined;
   }
+
+  peek(group: number): LogFacts | undefined {
+    return this.#folder.peek(group);
+  }
+
+  idle(group: number): LogFacts | undefined {
+    return this.peek(group);
+  }
+
+  follow(): void {}
+
+  recovered(): void {}
 
   open({ id }: Pick<StoredStream, "id">, machine: GroupMachine): Replica | undefined {
     const log = this.#folder.log(id);
@@ -82,7 +106,7 @@ export class StandaloneReplicas implements Replicas {
 
   /** No other node can append, so the deletion in the catalogue is enough. */
   async close(group: number): Promise<number> {
-    return this.#folder.log(group)?.durableEnd.offset ?? 0;
+    return this.peek(group)?.durableEnd.offset ?? 0;
   }
 
   remove(group: number): Promise<void> {
@@ -108,11 +132,12 @@ class SoleVoter implements Consensus, StateMachine {
   readonly leadership = alwaysHere;
   readonly isTermDurable = true;
   readonly lagMs = 0;
-  readonly hasEnded = false;
+  hasEnded = false;
   readonly canRepair = false;
   /** Always a new term: a replica never leads a term that began before it was opened. */
   readonly leadingTerm: number;
   readonly #diskId: Uint8Array;
+  readonly #unsubscribe: () => void;
   #replica: ReplicaMachine | undefined;
   /** Index of this term's `leaderChange` batch. */
   #begunAt: number | undefined;
@@ -122,7 +147,7 @@ class SoleVoter implements Consensus, StateMachine {
     this.leadingTerm = Math.max(log.vote.term, log.durableEnd.term) + 1;
     this.#diskId = diskId;
     log.setCommit(log.durableEnd.index);
-    log.onDurable(() => log.setCommit(log.durableEnd.index));
+    this.#unsubscribe = log.onDurable(() => log.setCommit(log.durableEnd.index));
     log.attach(this);
   }
 
@@ -160,6 +185,16 @@ class SoleVoter implements Consensus, StateMachine {
     return false;
   }
 
+  get mayDrop(): boolean {
+    return true;
+  }
+
+  drop(): void {
+    this.hasEnded = true;
+    this.#unsubscribe();
+    this.log.detach();
+  }
+
   recovered(): void {}
 
   requestLeader(): void {}
@@ -169,6 +204,7 @@ class SoleVoter implements Consensus, StateMachine {
   async findLeader(): Promise<void> {}
 
   begin(voters: readonly StoredReplica[]): Promise<unknown> | undefined {
+    if (this.hasEnded) throw this.notLeader();
     if (this.#begunAt !== undefined) return undefined;
     const [self] = voters;
     if (!self || !isOwnLog({ note: encodeVoters(voters), generation: this.log.generation }, [this.#diskId]))
@@ -177,7 +213,7 @@ class SoleVoter implements Consensus, StateMachine {
   }
 
   append(proposal: Proposal): Promise<AppendedBatch> {
-    return this.log.append(proposal);
+    return this.hasEnded ? Promise.reject(this.notLeader()) : this.log.append(proposal);
   }
 
   /** Only voters acknowledge appends, so the local log is up to date if no other node is a voter. */

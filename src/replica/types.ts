@@ -110,6 +110,9 @@ export type ReplicaStorage = Pick<
   | "dataFolder"
   | "rejectIfIncomplete"
   | "mayHaveFiles"
+  | "knownCommit"
+  | "hints"
+  | "setHints"
 >;
 
 /**
@@ -159,6 +162,13 @@ export interface Consensus extends ReplicaStatus {
   transferAway(): void;
   /** An operation on the log failed. If the log is corrupt, its repair begins. */
   logFailed(error: unknown): void;
+  /** Whether `drop` would lose nothing, and interrupt nothing. */
+  readonly mayDrop: boolean;
+  /**
+   * Lets go of the log, and rejects all further requests. The log may be opened again at once.
+   * @param isComplete See `Replica.isIncomplete`.
+   */
+  drop(isComplete: boolean): void;
   /** The error for requests that only the leader can serve. */
   notLeader(): Error;
 }

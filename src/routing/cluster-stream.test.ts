@@ -37,6 +37,11 @@ function streamOf(
     isStandalone: false,
     isCatalogueCurrent: true,
     groups: () => [],
+    follow() {},
+    corruptGroups: () => [],
+    peek: () => undefined,
+    idle: () => undefined,
+    recovered() {},
     isHere: () => false,
     prepare: never,
     open: never,
@@ -72,7 +77,7 @@ function streamOf(
   if (group.replica) log.attach(group.replica);
   const context = routeContext(peers, holders);
   const local = new LocalStream(log);
-  return { stream: new ClusterStream({ context, local, views: new WeakMap(), requester }), log, context };
+  return { stream: new ClusterStream({ context, local, requester }), log, context };
 }
 
 const readFrom = (startOffset: number) => ({ startOffset, maxBytes: 1, controlBatches: false });

@@ -67,8 +67,6 @@ export interface ClusterStreamOptions {
   readonly context: RouteContext;
   /** The stream as this node knows it. */
   readonly local: LocalStream;
-  /** This node's views of the copies on other nodes. A stream gets its view at its first remote read. */
-  readonly views: WeakMap<LocalStream, RemoteView>;
   readonly requester: Requester;
 }
 
@@ -93,15 +91,13 @@ const fetchedSettings = new WeakMap<
 export class ClusterStream implements ServedStream {
   readonly #context: RouteContext;
   readonly #local: LocalStream;
-  readonly #views: WeakMap<LocalStream, RemoteView>;
   readonly #requester: Requester;
   readonly #route: LeaderRoute;
   #pipelined: { readonly of: PipelineState; readonly appends: PipelinedAppends } | undefined;
 
-  constructor({ context, local, views, requester }: ClusterStreamOptions) {
+  constructor({ context, local, requester }: ClusterStreamOptions) {
     this.#context = context;
     this.#local = local;
-    this.#views = views;
     this.#requester = requester;
     this.#route = new LeaderRoute(context, groupOf(local), requester);
   }
@@ -140,7 +136,7 @@ export class ClusterStream implements ServedStream {
   }
 
   get seenOffset(): number {
-    return Math.max(this.#views.get(this.#local)?.seenOffset ?? 0, this.#local.log.lastOffsets.highWatermark);
+    return Math.max(this.#knownView?.seenOffset ?? 0, this.#local.log.lastOffsets.highWatermark);
   }
 
   get certainOffset(): number {
@@ -396,7 +392,7 @@ export class ClusterStream implements ServedStream {
     const check = () => {
       if ((replica === undefined || log.replica !== replica) && !log.isDeleted) throw new NotLeaderError(this.id, null);
     };
-    return await read().finally(check);
+    return await log.pinned(read()).finally(check);
   }
 
   /** The stream's leader may not know of the deletion yet. */
@@ -473,7 +469,11 @@ export class ClusterStream implements ServedStream {
   }
 
   /** Tries the sources that `nextSource` chooses. `here` reads the local log, and `there` asks other nodes. */
-  async #serve<T>(label: RequestLabel, here: () => Promise<T>, there: () => Promise<T>): Promise<T> {
+  #serve<T>(label: RequestLabel, here: () => Promise<T>, there: () => Promise<T>): Promise<T> {
+    return this.#local.log.pinned(this.#trySources(label, here, there));
+  }
+
+  async #trySources<T>(label: RequestLabel, here: () => Promise<T>, there: () => Promise<T>): Promise<T> {
     const local = this.#local.log.replica;
     if (local?.isIncomplete) await this.#awaitNewCopy(local);
     if (local?.status.isOnDemand && local.isIncomplete) await this.#wakeForRead(local);
@@ -520,7 +520,7 @@ export class ClusterStream implements ServedStream {
     const usable = replica?.isCorrupt ? "corrupt" : "current";
     return {
       copy: replica ? usable : unusable,
-      needsLeader: !isForwarded && !this.#views.get(this.#local)?.isKnown,
+      needsLeader: !isForwarded && !this.#knownView?.isKnown,
       canForward: () => !isForwarded && otherHolders(this.#context, this.id).length > 0,
     };
   }
@@ -651,13 +651,18 @@ export class ClusterStream implements ServedStream {
    * that a remote read never returns an older state.
    */
   #view(): RemoteView {
-    const view =
-      this.#views.get(this.#local) ??
-      new RemoteView(this.#context, { name: this.name, id: this.id }, this.#local.log, this.isLive);
-    this.#views.set(this.#local, view);
-    const { lastOffsets, replica } = this.#local.log;
+    const { log } = this.#local;
+    const view = this.#knownView ?? new RemoteView(this.#context, { name: this.name, id: this.id }, log, this.isLive);
+    log.remote = view;
+    const { lastOffsets, replica } = log;
     view.advance(replica?.status.isStuck && replica.isLoaded ? this.#local : lastOffsets);
     return view;
+  }
+
+  /** A stream gets its view at its first remote read. */
+  get #knownView(): RemoteView | undefined {
+    const { remote } = this.#local.log;
+    return remote instanceof RemoteView ? remote : undefined;
   }
 
   #label(verb: string): RequestLabel {

@@ -42,6 +42,7 @@ async function lateStreams(
     renew: all.renew,
     forks: all.forks,
     hasForks: all.hasForks.bind(all),
+    resident: all.resident.bind(all),
     mentions: all.mentions.bind(all),
     has: (name: string, id?: number) => (name !== "a" || isKnown) && all.has(name, id),
     get: (name: string, id?: number) => {

@@ -38,11 +38,17 @@ import { settingsMessage } from "../wire/settings.ts";
 import { ClusterForks } from "./cluster-forks.ts";
 import { ClusterStream } from "./cluster-stream.ts";
 import { describe, settingsIn } from "./describe.ts";
-import { groupOf, LeaderRoute, type LeaderWork, type RouteContext, rejectionOfChange } from "./leader-route.ts";
+import {
+  groupOf,
+  LeaderRoute,
+  type LeaderWork,
+  type RouteContext,
+  type RoutedGroup,
+  rejectionOfChange,
+} from "./leader-route.ts";
 import type { NearNodes } from "./near-nodes.ts";
 import { callPeer, itself, type PeerCallOptions, type UnaryMethod } from "./peers.ts";
 import { deletionPending, hasReason, nameNotFreeYet, notKnownYet } from "./rejections.ts";
-import type { RemoteView } from "./remote-view.ts";
 import type { ServedStream } from "./served-stream.ts";
 import { Waits } from "./waits.ts";
 
@@ -51,6 +57,7 @@ export interface KnownStreams extends Streams<LocalStream> {
   create: LocalStreams["create"];
   getForAppend: LocalStreams["getForAppend"];
   mentions: LocalStreams["mentions"];
+  resident: LocalStreams["resident"];
   audit: LocalStreams["audit"];
   renew: LocalStreams["renew"];
   /** Resolves once this node has applied all changes of the catalogue that it knows to be committed. */
@@ -76,11 +83,6 @@ export class ClusterStreams implements Streams<ServedStream> {
   readonly #createOnAppend: boolean;
   readonly #canLead: () => boolean;
   readonly #allKnowWishes: () => boolean;
-  /**
-   * Views of streams that aren't on this node. The map is weak, so a view is freed when its stream is deleted, no
-   * matter which node deletes it.
-   */
-  readonly #views = new WeakMap<LocalStream, RemoteView>();
   #isListable = false;
   /** The latest term in which this node, as the leader of `_meta`, has had all changes of earlier terms. */
   #caughtUpTerm: number | undefined;
@@ -293,13 +295,16 @@ export class ClusterStreams implements Streams<ServedStream> {
     const { peers } = this.#context;
     const gone = () => streamNotFound(`with id ${group}`);
     const request = { clusterId: peers.clusterId, group: fromPosition(group) };
-    return await new LeaderRoute(this.#context, { id: group, replica, gone }, itself).lead<number>({
-      label: { what: `Cannot close the log of the stream with id ${group}`, stream: "" },
-      here: () => replica?.end() ?? Promise.reject(new NotLeaderError(group, null)),
-      there: async (node, options) =>
-        toPosition((await callPeer(peers, node, PeerService.method.close, request, options)).endOffset, "end_offset"),
-      repeats: true,
-    });
+    return await this.#leadGroup<number>(
+      { id: group, replica, gone },
+      {
+        label: { what: `Cannot close the log of the stream with id ${group}`, stream: "" },
+        here: () => replica?.end() ?? Promise.reject(new NotLeaderError(group, null)),
+        there: async (node, options) =>
+          toPosition((await callPeer(peers, node, PeerService.method.close, request, options)).endOffset, "end_offset"),
+        repeats: true,
+      },
+    );
   }
 
   /** Resolves with the nodes of a group's voters, once its leader has confirmed itself with a majority. Reads no stream. */
@@ -307,13 +312,23 @@ export class ClusterStreams implements Streams<ServedStream> {
     const { peers } = this.#context;
     const request = { clusterId: peers.clusterId, group: fromPosition(group) };
     const gone = () => streamNotFound(`with id ${group}`);
-    return await new LeaderRoute(this.#context, { id: group, replica, gone }, itself).lead<readonly string[]>({
-      label: { what: `Cannot wake the stream with id ${group}`, stream: "", isRead: true },
-      here: () => replica?.confirm().then(() => replica.voterNodes) ?? Promise.reject(new NotLeaderError(group, null)),
-      there: async (node, options) =>
-        (await callPeer(peers, node, PeerService.method.confirm, request, options)).voterNodeIds,
-      repeats: true,
-    });
+    return await this.#leadGroup<readonly string[]>(
+      { id: group, replica, gone },
+      {
+        label: { what: `Cannot wake the stream with id ${group}`, stream: "", isRead: true },
+        here: () =>
+          replica?.confirm().then(() => replica.voterNodes) ?? Promise.reject(new NotLeaderError(group, null)),
+        there: async (node, options) =>
+          (await callPeer(peers, node, PeerService.method.confirm, request, options)).voterNodeIds,
+        repeats: true,
+      },
+    );
+  }
+
+  /** The work keeps the group's replica, so it pins the stream. */
+  #leadGroup<T>(group: RoutedGroup, work: LeaderWork<T>): Promise<T> {
+    const leading = new LeaderRoute(this.#context, group, itself).lead(work);
+    return this.#local.resident(group.id)?.log.pinned(leading) ?? leading;
   }
 
   async cursors(requester: Requester = itself): Promise<ClusterStream> {
@@ -471,7 +486,7 @@ export class ClusterStreams implements Streams<ServedStream> {
   }
 
   #served(local: LocalStream, requester: Requester): ClusterStream {
-    return new ClusterStream({ context: this.#context, local, views: this.#views, requester });
+    return new ClusterStream({ context: this.#context, local, requester });
   }
 
   /** Returns a function that sends `request` to a node. */

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { LogFacts } from "../log/state/types.ts";
-import type { ReplicaFacts } from "../replica/replica-group.ts";
+import type { ReplicaFacts } from "../replica/idle-replicas.ts";
 import { IdleLogs } from "./idle-logs.ts";
 import { itself } from "./peers.ts";
 

@@ -544,14 +544,13 @@ export class LeaderRoute {
 
 /** The group of a stream as this node knows it. */
 export function groupOf(stream: LocalStream): RoutedGroup {
-  const { id, log } = stream;
   return {
-    id,
+    id: stream.id,
     stream,
     get replica() {
-      return log.replica;
+      return stream.log.replica;
     },
-    gone: () => log.deletedError(),
+    gone: () => stream.log.deletedError(),
   };
 }
 

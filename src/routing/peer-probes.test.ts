@@ -98,7 +98,12 @@ test("a node without a copy leaves a silent leader before gossip does, but only 
 test("a node without a copy reads a live stream elsewhere when its source is silent", async () => {
   const { probes, pass } = start({ a: "silent", b: 0 });
   const context = { ...routeContext({}, ["a", "b"]), probes };
-  const view = new RemoteView(context, { name: "s", id: 7 }, { losses: 0, recordsLost() {} }, true);
+  const view = new RemoteView(
+    context,
+    { name: "s", id: 7 },
+    { losses: 0, recordsLost() {}, pinned: <T>(work: Promise<T>) => work },
+    true,
+  );
   const read = view.ask(label, ask, itself);
   assert.equal(await Promise.race([read, pass(1_500)]), "b");
 });

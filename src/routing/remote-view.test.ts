@@ -18,7 +18,11 @@ import { noHolder } from "./rejections.ts";
 import { RemoteView } from "./remote-view.ts";
 import { quickLimits, routeContext, ScriptedMembers } from "./testdata/scripted-route.ts";
 
-const noLosses = { losses: 0, recordsLost: () => assert.fail("no records are lost") };
+const noLosses = {
+  losses: 0,
+  recordsLost: () => assert.fail("no records are lost"),
+  pinned: <T>(work: Promise<T>) => work,
+};
 const label = { what: 'Cannot read stream "s"', stream: "s" };
 /** A field of a later version. */
 const later = [{ no: 100, wireType: WireType.Varint, data: Uint8Array.of(7) }];
@@ -83,6 +87,19 @@ test("a read goes to the next node when the last one stops responding", async ()
   members.fallSilent("a");
   assert.equal((await next).nextOffset, 7);
   assert.deepEqual(asked, ["a", "a", "b"]);
+});
+
+test("a read at another node pins its stream, so that the view outlasts the response", async () => {
+  const scripted = routeContext({}, ["a"]);
+  const context = { ...scripted, peers: { ...scripted.peers, call: async () => responseWith(2) } };
+  let pins = 0;
+  const pinned = <T>(work: Promise<T>) => {
+    pins += 1;
+    return work;
+  };
+  const view = new RemoteView(context, { name: "s", id: 7 }, { ...noLosses, pinned });
+  await view.confirmAt("a", { requester: { address: "" }, timeoutMs: 1_000, signal: new AbortController().signal });
+  assert.deepEqual([pins, view.seen?.highWatermark], [1, 9]);
 });
 
 test("a stream whose only replica is moving is read at its old node until the new one has it", async () => {

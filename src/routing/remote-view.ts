@@ -44,7 +44,8 @@ const avoidStaleMs = 600_000;
 const readMaxMs = 1_000;
 const stalledReadMaxMs = 5;
 
-type Losses = Pick<StreamLog, "losses" | "recordsLost">;
+type Losses = Pick<StreamLog, "losses" | "recordsLost" | "pinned">;
+type Ask<T> = (node: string, callOptions: PeerCallOptions) => Promise<T>;
 
 export class RemoteView {
   readonly #context: RouteContext;
@@ -99,6 +100,11 @@ export class RemoteView {
   /** The end that a copy must have reached to serve this node's clients. */
   get seenOffset(): number {
     return this.#isVoid ? 0 : this.#highWatermark;
+  }
+
+  /** What must outlive this view. */
+  get seen(): { readonly logStart: number; readonly highWatermark: number } | undefined {
+    return this.#isVoid ? undefined : this;
   }
 
   /** Whether the stream may have lost records since the last response. */
@@ -196,7 +202,9 @@ export class RemoteView {
   /** Reads at one node, and records where the stream starts and ends. */
   async readAt(node: string, read: PeerRead, callOptions: PeerCallOptions): Promise<PeerReadResponse> {
     const { seenOffset, isClosed: wasClosed } = this;
-    const response = await this.#context.peers.call(node, readPath, readRequest(this.#stream, read), callOptions);
+    const responding = this.#context.peers.call(node, readPath, readRequest(this.#stream, read), callOptions);
+    // rule remote-read-pins-stream: a view that was dropped meanwhile could not pass on the end that its client has seen
+    const response = await this.#log.pinned(responding);
     const ends = readEnds(response);
     this.#node = node;
     this.#context.contacts?.heard(node);
@@ -250,11 +258,11 @@ export class RemoteView {
    * Tries the nodes that have a copy one by one, until one responds. Gives up on a node when gossip reports it down.
    * @throws {TailraceError} `damaged` only if all their copies are corrupt, or archived records are lost.
    */
-  async ask<T>(
-    label: RequestLabel,
-    ask: (node: string, callOptions: PeerCallOptions) => Promise<T>,
-    requester: Requester,
-  ): Promise<T> {
+  ask<T>(label: RequestLabel, ask: Ask<T>, requester: Requester): Promise<T> {
+    return this.#log.pinned(this.#ask(label, ask, requester));
+  }
+
+  async #ask<T>(label: RequestLabel, ask: Ask<T>, requester: Requester): Promise<T> {
     const { clock, limits, isAlive, onMembers, probes } = this.#context;
     if (requester.routing === "forwarded") throw noHolder(label);
     const holders = otherHolders(this.#context, this.#stream.id);

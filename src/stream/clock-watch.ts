@@ -16,7 +16,8 @@ export interface LastTime {
 
 export interface ClockWatchOptions {
   readonly clock: Clock;
-  readonly streams: () => Iterable<LastTime>;
+  /** May leave out the streams whose times are not after the given one. */
+  readonly streams: (afterMicros: number) => Iterable<LastTime>;
   /** The latest of their times. If it isn't ahead, they are not visited. */
   readonly latestMicros: () => number;
   readonly warn: (text: string) => void;
@@ -25,6 +26,8 @@ export interface ClockWatchOptions {
 const checkEveryMs = 60_000;
 /** Maximum number of streams named in a warning. */
 const namedMax = 5;
+/** Maximum number of streams that a check counts and remembers. */
+const countedMax = 10_000;
 
 /** Checks at once, then every minute until stopped. Warns only once about a stream while its times stay ahead. */
 export class ClockWatch {
@@ -46,7 +49,9 @@ export class ClockWatch {
     const nowMicros = clock.nowMicros();
     const ahead: LastTime[] = [];
     const isAhead = (micros: number) => micros > nowMicros + clockToleranceMicros;
-    if (isAhead(latestMicros())) for (const stream of streams()) if (isAhead(stream.micros)) ahead.push(stream);
+    for (const stream of isAhead(latestMicros()) ? streams(nowMicros + clockToleranceMicros) : []) {
+      if (isAhead(stream.micros) && ahead.push(stream) === countedMax) break;
+    }
     const found = ahead.filter(({ name }) => !this.#ahead.has(name));
     this.#ahead = new Set(ahead.map(({ name }) => name));
     if (found.length > 0) warn(warningOf(found, nowMicros));

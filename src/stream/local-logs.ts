@@ -3,19 +3,24 @@
  * logs that may need something, so a pass costs nothing while all is in order.
  * @module
  */
+import { IdRows } from "../base/id-rows.ts";
 import { sleep } from "../base/sleep.ts";
 import type { Clock } from "../host/clock.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
 import { TailraceError } from "../model/errors.ts";
 import type { Replicas } from "../replica/replicas.ts";
+import type { StoredStream } from "../wire/catalogue.ts";
 import { type MetaLog, metaGroup } from "./meta-log.ts";
-import type { StreamLog } from "./stream-log.ts";
+import type { ResidentStreams } from "./resident-streams.ts";
+import type { Usage } from "./usage.ts";
 
 export interface LocalLogsOptions {
   readonly logs: Replicas;
   readonly meta: Pick<MetaLog, "catalogue">;
   readonly clock: Clock;
-  readonly logOf: (id: number) => StreamLog | undefined;
+  readonly residents: Pick<ResidentStreams, "get" | "resident">;
+  /** Counts the logs of the streams that are not resident, and the stray ones. */
+  readonly usage: Pick<Usage, "add">;
   /** Receives the errors of work that no caller awaits. */
   readonly failed: (error: unknown) => void;
 }
@@ -28,33 +33,50 @@ const batchesPerTask = 16;
 export class LocalLogs {
   readonly #options: LocalLogsOptions;
   /** Streams without a replica that may need one. */
-  readonly #unsettled = new Set<number>();
+  readonly #unsettled = new IdRows();
   /** Streams without a replica that may need one once the catalogue is current. */
-  readonly #deferred = new Set<number>();
+  readonly #deferred = new IdRows();
   /** Logs that the catalogue doesn't list. */
-  readonly #strays = new Set<number>();
+  readonly #strays = new IdRows();
   /** The end of the catalogue when no stray log could be removed. */
   #straysCheckedAt: number | undefined;
+  /** Where the next pass begins to create logs. A log that can't be created must not hold up the later ones. */
+  #createFromId = 0;
   #creating = 0;
   #pass: Promise<void> | undefined;
   #isStopped = false;
 
   constructor(options: LocalLogsOptions) {
+    const { logs, meta, usage } = options;
     this.#options = options;
-    for (const group of options.logs.groups())
-      if (group !== metaGroup && options.meta.catalogue.stream(group) === undefined) this.#strays.add(group);
+    let storedBytes = 0;
+    for (const group of logs.groups()) {
+      if (group === metaGroup) continue;
+      storedBytes += logs.peek(group)?.storedBytes ?? 0;
+      if (!meta.catalogue.has(group)) this.#strays.add(group);
+    }
+    usage.add(storedBytes);
   }
 
   stop(): void {
     this.#isStopped = true;
   }
 
-  /** Must be called when a stream is added, when its entry changes, and when it loses its replica. */
-  check(log: StreamLog): void {
-    if (log.replica === undefined) this.#unsettled.add(log.stored.id);
+  /** Must be called when a stream is added, when its entry changes, and when it gets or loses its replica. */
+  check(id: number): void {
+    const { logs, residents } = this.#options;
+    this.#strays.delete(id);
+    if (residents.resident(id)?.log.replica ?? logs.idle(id)) this.#unsettled.delete(id);
+    else this.#unsettled.add(id);
   }
 
-  /** Called when the log of a deleted stream could not be removed. */
+  /** Must be called when a stream is deleted. */
+  forget(id: number): void {
+    this.#unsettled.delete(id);
+    this.#deferred.delete(id);
+  }
+
+  /** Called when the log of a deleted stream has not been removed. */
   removeLater(group: number): void {
     this.#strays.add(group);
     this.#straysCheckedAt = undefined;
@@ -64,14 +86,14 @@ export class LocalLogs {
    * In a cluster a log is created at once, because other nodes depend on it. A standalone node leaves that to `create`
    * or to the first append. Logs beyond `logsAtOnceMax` wait for a pass.
    */
-  createIfPlaced(log: StreamLog): void {
-    const { logs, failed } = this.#options;
-    const { stored } = log;
-    if (this.#creating >= logsAtOnceMax || stored.nodes.length === 0 || log.replica !== undefined) return;
+  createIfPlaced(id: number): void {
+    const { logs, meta, failed } = this.#options;
     // If the log exists but could not be opened yet, leave it to a pass.
-    if (!logs.holds(stored) || logs.isHere(stored.id)) return;
+    if (this.#creating >= logsAtOnceMax || logs.isStandalone || logs.isHere(id)) return;
+    const stored = meta.catalogue.stream(id);
+    if (stored === undefined || stored.nodes.length === 0 || !logs.holds(stored)) return;
     this.#creating += 1;
-    void succeeds(log.createLog())
+    void this.#createLog(id)
       .catch(failed)
       .finally(() => {
         this.#creating -= 1;
@@ -94,33 +116,42 @@ export class LocalLogs {
       this.#deferred.clear();
     }
     // Open all logs before any is created: a group that isn't open counts as absent once the catalogue is known.
-    await this.#inBatches([...this.#unsettled], (ids) => this.#open(ids));
+    await this.#inBatches(this.#unsettled, 0, (ids) => this.#open(ids));
     logs.known(meta.catalogue.end);
-    await this.#inBatches([...this.#unsettled], (ids) => this.#create(ids));
+    this.#createFromId = await this.#inBatches(this.#unsettled, this.#createFromId, (ids) => this.#create(ids));
   }
 
   async #removeStrays(): Promise<void> {
     const { logs, meta } = this.#options;
-    const { catalogue } = meta;
-    if (catalogue.end === this.#straysCheckedAt) return;
-    const leftovers: number[] = [];
-    for (const group of this.#strays) {
-      if (catalogue.stream(group) !== undefined || !logs.isHere(group)) this.#strays.delete(group);
-      else if ((logs.isStandalone && logs.isCatalogueCurrent) || group < catalogue.end) leftovers.push(group);
-    }
-    if (leftovers.length === 0) this.#straysCheckedAt = catalogue.end;
-    await this.#inBatches(leftovers, async (groups) => {
-      await Promise.all(groups.map((group) => succeeds(logs.remove(group))));
+    const { end } = meta.catalogue;
+    if (end === this.#straysCheckedAt) return;
+    this.#straysCheckedAt = end;
+    await this.#inBatches(this.#strays, 0, async (groups) => {
+      const leftovers = logs.isStandalone && logs.isCatalogueCurrent ? groups : groups.filter((group) => group < end);
+      await Promise.all(leftovers.map((group) => this.#removeStray(group)));
       return true;
     });
   }
 
+  async #removeStray(group: number): Promise<void> {
+    const { logs, usage } = this.#options;
+    const storedBytes = logs.peek(group)?.storedBytes;
+    if (storedBytes !== undefined) await succeeds(logs.remove(group));
+    if (logs.isHere(group)) return this.removeLater(group);
+    this.#strays.delete(group);
+    usage.add(-(storedBytes ?? 0));
+  }
+
   /** Opens the logs that exist, after rebuilding those that are corrupt. */
   async #open(ids: readonly number[]): Promise<boolean> {
-    const { logs } = this.#options;
-    const here = this.#withoutReplica(ids).filter(({ stored }) => logs.isHere(stored.id) && logs.holds(stored));
-    await succeeds(logs.prepare(here.map(({ stored }) => stored)));
-    for (const log of here) if (log.replica === undefined && !log.isDeleted) log.open();
+    const { logs, residents } = this.#options;
+    const here = this.#withoutReplica(ids.filter((id) => logs.isHere(id))).filter((stored) => logs.holds(stored));
+    // The usage must see a rebuild through the stream's objects.
+    const streams = here.flatMap(({ id }) => residents.get(id)?.log ?? []);
+    const preparing = succeeds(logs.prepare(streams.flatMap(({ replica, stored }) => (replica ? [] : stored))));
+    for (const log of streams) log.pinned(preparing);
+    await preparing;
+    for (const log of streams) if (log.replica === undefined && !log.isDeleted) log.open();
     return true;
   }
 
@@ -128,35 +159,48 @@ export class LocalLogs {
   async #create(ids: readonly number[]): Promise<boolean> {
     const { logs } = this.#options;
     const creations: Promise<boolean>[] = [];
-    for (const log of this.#withoutReplica(ids)) {
-      const { stored } = log;
+    for (const stored of this.#withoutReplica(ids)) {
       const isCurrent = logs.isCatalogueCurrent;
-      // A stream that stays unsettled goes to the end, so that it doesn't hold up the others in the next pass.
-      this.#unsettled.delete(stored.id);
-      if (logs.holds(stored)) {
-        this.#unsettled.add(stored.id);
-        if (!logs.isHere(stored.id)) creations.push(succeeds(log.createLog()));
-      } else if (!isCurrent) this.#deferred.add(stored.id);
+      if (!logs.holds(stored)) {
+        this.#unsettled.delete(stored.id);
+        if (!isCurrent) this.#deferred.add(stored.id);
+      } else if (!logs.isHere(stored.id)) creations.push(this.#createLog(stored.id));
     }
     return (await Promise.all(creations)).every(Boolean);
   }
 
-  /** The streams among `ids` that have no replica. The others are settled. */
-  #withoutReplica(ids: readonly number[]): StreamLog[] {
+  #createLog(id: number): Promise<boolean> {
+    return succeeds(this.#options.residents.get(id)?.log.createLog() ?? Promise.resolve());
+  }
+
+  /** The streams among `ids` that have no open replica. The others are settled. */
+  #withoutReplica(ids: readonly number[]): StoredStream[] {
+    const { meta, residents } = this.#options;
     return ids.flatMap((id) => {
-      const log = this.#options.logOf(id);
-      if (log !== undefined && log.replica === undefined && !log.isDeleted) return [log];
-      this.#unsettled.delete(id);
-      return [];
+      const stored = residents.resident(id)?.log.replica ? undefined : meta.catalogue.stream(id);
+      if (stored === undefined) this.#unsettled.delete(id);
+      return stored ?? [];
     });
   }
 
-  /** @param work Resolves with whether to continue. */
-  async #inBatches(ids: readonly number[], work: (ids: readonly number[]) => Promise<boolean>): Promise<void> {
-    for (let batch = 0; batch * logsAtOnceMax < ids.length && !this.#isStopped; batch++) {
-      if (batch > 0 && batch % batchesPerTask === 0) await sleep(this.#options.clock, 0);
-      if (!(await work(ids.slice(batch * logsAtOnceMax, (batch + 1) * logsAtOnceMax)))) return;
+  /**
+   * Goes through the ids from `startId` on. Returns where to continue, or 0 at the end.
+   * @param work Resolves with whether to continue.
+   */
+  async #inBatches(all: IdRows, startId: number, work: (ids: readonly number[]) => Promise<boolean>): Promise<number> {
+    let nextId = all.next(startId) === undefined ? 0 : startId;
+    // Ids that are added meanwhile must not keep the pass from ending.
+    for (let batch = 1, left = all.size; left > 0 && !this.#isStopped; batch++, left -= logsAtOnceMax) {
+      const ids: number[] = [];
+      for (let id = all.next(nextId); id !== undefined && ids.length < logsAtOnceMax; id = all.next(nextId)) {
+        ids.push(id);
+        nextId = id + 1;
+      }
+      if (ids.length === 0) break;
+      if (!(await work(ids))) return nextId;
+      if (batch % batchesPerTask === 0) await sleep(this.#options.clock, 0);
     }
+    return 0;
   }
 }
 

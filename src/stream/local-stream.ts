@@ -1,5 +1,6 @@
 /**
- * One stream on this node, as used by the request handlers.
+ * One stream on this node, as used by the request handlers. They may keep it for as long as they like: if the stream's
+ * objects are dropped meanwhile, it fetches new ones. Each method pins them while it runs.
  * See also: appends (`append-records.ts`), trims, settings and fences (`stream-changes.ts`), the records of a read
  * (`slices.ts`), archived records (`archived-log.ts`), the lifecycle (`stream-log.ts`), all streams (`local-streams.ts`).
  * @module
@@ -18,6 +19,7 @@ import type { Replica } from "../replica/replica.ts";
 import { controlKinds, type StateChange } from "../wire/control-kinds.ts";
 import { appendRecords } from "./append-records.ts";
 import { ArchivedLog, type ArchiveReads, archivedPartOf, checkBaseExplained, gapOf } from "./archived-log.ts";
+import { saveHints } from "./hints.ts";
 import type { RetainedStream } from "./retention-schedule.ts";
 import { readSlices } from "./slices.ts";
 import { readSnapshot } from "./snapshots.ts";
@@ -53,31 +55,70 @@ const cachedReadMaxMs = 5;
 export interface StreamArchive extends ArchiveReads {
   /** Whether the stream's leader may have something to do. Reads nothing. The state machine must be loaded. */
   isDue(stream: LocalStream, nowMicros: number | undefined): boolean;
-  /** Does that work in the background. */
+  /** When `isDue` becomes true, if the log doesn't change. 0 if no pass has found that out. */
+  dueMicros(stream: LocalStream): number;
+  /** Does that work in the background. @param stream The resident one. */
   schedule(stream: LocalStream): void;
 }
 
+/** The facts that only a loaded state machine has. */
+type LoadedFacts = Pick<Stream, "settings" | "logStart" | "closeReason" | "snapshotPointer" | "evicted">;
+
 export class LocalStream implements Stream, RetainedStream {
-  readonly log: StreamLog;
-  readonly changes: StreamChanges;
+  readonly name: string;
+  readonly id: number;
   readonly #archive: StreamArchive | undefined;
+  readonly #reopen: ((id: number) => LocalStream | undefined) | undefined;
+  #log: StreamLog;
+  #changes: StreamChanges;
+  /** From when the objects were last dropped. A caller that has awaited `ready` expects these facts to be known. */
+  #dropped: LoadedFacts | undefined;
 
-  constructor(log: StreamLog, archive?: StreamArchive) {
+  /** @param reopen Returns the resident stream, or undefined after its deletion. */
+  constructor(log: StreamLog, archive?: StreamArchive, reopen?: (id: number) => LocalStream | undefined) {
+    this.name = log.name;
+    this.id = log.stored.id;
     this.#archive = archive;
-    this.log = log;
-    this.changes = new StreamChanges(log);
+    this.#reopen = reopen;
+    this.#log = log;
+    this.#changes = new StreamChanges(log);
   }
 
-  get name(): string {
-    return this.log.name;
+  /** Must not be kept across an `await`, unless it is pinned. */
+  get log(): StreamLog {
+    if (this.#log.isDropped && !this.#log.isDeleted) this.#fetch();
+    return this.#log;
   }
 
-  get id(): number {
-    return this.log.stored.id;
+  get changes(): StreamChanges {
+    void this.log;
+    return this.#changes;
+  }
+
+  #fetch(): void {
+    // rule dropped-stream-has-one-successor: two sets of objects would each append to the log
+    const resident = this.#reopen?.(this.id);
+    if (resident === undefined) this.#log.markDeleted();
+    else [this.#log, this.#changes] = [resident.#log, resident.#changes];
+  }
+
+  /** Drops the objects of a stream that is not in use. */
+  drop(): void {
+    if (this.isLoaded) {
+      const { settings, logStart, closeReason, snapshotPointer, evicted } = this;
+      this.#dropped = { settings, logStart, closeReason, snapshotPointer, evicted };
+    }
+    this.recount();
+    this.#log.drop();
+  }
+
+  /** Undefined while the log knows at least as much. */
+  get #lastLoaded(): LoadedFacts | undefined {
+    return this.#dropped && this.log.replica?.isLoaded === false ? this.#dropped : undefined;
   }
 
   get settings(): VersionedSettings {
-    return this.log.machine.facts.settings;
+    return (this.#lastLoaded ?? this.log.machine.facts).settings;
   }
 
   get endMicros(): number {
@@ -89,7 +130,7 @@ export class LocalStream implements Stream, RetainedStream {
   }
 
   get logStart(): number {
-    return this.log.logStart;
+    return Math.max(this.log.logStart, this.#lastLoaded?.logStart ?? 0);
   }
 
   get highWatermark(): number {
@@ -101,11 +142,11 @@ export class LocalStream implements Stream, RetainedStream {
   }
 
   get closed(): boolean {
-    return this.log.isClosed;
+    return this.closeReason !== undefined;
   }
 
   get closeReason(): CloseReason | undefined {
-    return this.log.closeReason;
+    return (this.#lastLoaded ?? this.log).closeReason;
   }
 
   get lagMs(): number | undefined {
@@ -117,27 +158,31 @@ export class LocalStream implements Stream, RetainedStream {
     return this.log.ready();
   }
 
-  async confirm(): Promise<void> {
-    await this.log.ready();
-    await this.log.replica?.confirm();
-    await this.log.ready();
+  confirm(): Promise<void> {
+    return this.#pinned(async () => {
+      await this.log.ready();
+      await this.log.replica?.confirm();
+      await this.log.ready();
+    });
   }
 
   append(payload: Uint8Array, options?: AppendOptions & { readonly producer?: undefined }): Promise<Receipt>;
   append(payload: Uint8Array, options: AppendOptions): Promise<AppendResult>;
   append(payload: Uint8Array, options: AppendOptions = {}): Promise<AppendResult> {
-    const appended = appendRecords(this.log, payload, options);
+    const appended = this.log.pinned(appendRecords(this.log, payload, options));
     this.log.context.writers.appending(this.log, appended);
     return appended;
   }
 
-  async keepAlive(fence?: Uint8Array): Promise<void> {
-    if (fence) await this.log.ready();
-    if (!fence || sameBytes(fence, this.log.machine.latestFacts.fence)) this.log.context.writers.heard(this.log);
-    await this.confirm();
-    // A close may be on its way. The caller must not take the stream for open.
-    const { closedAt } = this.log.machine;
-    if (closedAt !== undefined) await this.log.replica?.whenCommitted(closedAt);
+  keepAlive(fence?: Uint8Array): Promise<void> {
+    return this.#pinned(async () => {
+      if (fence) await this.log.ready();
+      if (!fence || sameBytes(fence, this.log.machine.latestFacts.fence)) this.log.context.writers.heard(this.log);
+      await this.confirm();
+      // A close may be on its way. The caller must not take the stream for open.
+      const { closedAt } = this.log.machine;
+      if (closedAt !== undefined) await this.log.replica?.whenCommitted(closedAt);
+    });
   }
 
   fence(token: Uint8Array): Promise<number> {
@@ -161,7 +206,7 @@ export class LocalStream implements Stream, RetainedStream {
   }
 
   get snapshotPointer(): SnapshotPointer | undefined {
-    return this.log.snapshotPointer;
+    return (this.#lastLoaded ?? this.log).snapshotPointer;
   }
 
   setSnapshot(snapshot: NewSnapshot): Promise<SnapshotPointer> {
@@ -169,7 +214,7 @@ export class LocalStream implements Stream, RetainedStream {
   }
 
   readSnapshot(): Promise<Snapshot | undefined> {
-    return readSnapshot(this);
+    return this.log.pinned(readSnapshot(this));
   }
 
   update(given: Partial<StreamSettings>, expectedVersion?: number): Promise<void> {
@@ -194,16 +239,22 @@ export class LocalStream implements Stream, RetainedStream {
   }
 
   recount(): void {
-    if (!this.log.isDeleted) this.log.recount();
+    const { log } = this;
+    if (log.isDeleted) return;
+    log.recount();
+    if (!log.isLoaded || log.isSystem) return;
+    saveHints(log, Math.min(log.retention.dueMicros, this.#archive?.dueMicros(this) ?? Number.POSITIVE_INFINITY));
   }
 
-  async retain(nowMicros: number | undefined): Promise<void> {
-    const archive = this.#archive;
-    try {
-      if (archive === undefined || this.log.retention.isDue(nowMicros)) await this.changes.retain(nowMicros);
-    } finally {
-      if (archive?.isDue(this, nowMicros)) archive.schedule(this);
-    }
+  retain(nowMicros: number | undefined): Promise<void> {
+    return this.#pinned(async () => {
+      const archive = this.#archive;
+      try {
+        if (archive === undefined || this.log.retention.isDue(nowMicros)) await this.changes.retain(nowMicros);
+      } finally {
+        if (archive?.isDue(this, nowMicros)) archive.schedule(this.#reopen?.(this.id) ?? this);
+      }
+    });
   }
 
   readPatienceMs(offset: number, read?: ReadNeeds): number | undefined {
@@ -217,7 +268,7 @@ export class LocalStream implements Stream, RetainedStream {
   }
 
   get evicted(): EvictedEnd | undefined {
-    return this.log.machine.facts.evicted;
+    return (this.#lastLoaded ?? this.log.machine.facts).evicted;
   }
 
   localBytesFrom(offset: number): number {
@@ -226,33 +277,37 @@ export class LocalStream implements Stream, RetainedStream {
     return isStored ? replica.storage.storedBytes : Number.POSITIVE_INFINITY;
   }
 
-  async read(request: ReadRequest): Promise<ReadResult> {
-    const baseIndex = this.log.replica?.storage.base.index;
-    await this.log.ready();
-    await this.#checkStart(request.startOffset);
-    return this.#read(request, baseIndex);
+  read(request: ReadRequest): Promise<ReadResult> {
+    return this.#pinned(async () => {
+      const baseIndex = this.log.replica?.storage.base.index;
+      await this.log.ready();
+      await this.#checkStart(request.startOffset);
+      return this.#read(request, baseIndex);
+    });
   }
 
-  async resolve(start: Start): Promise<number> {
-    await this.log.ready();
-    switch (start.at) {
-      case "earliest":
-        checkBaseExplained(this.log);
-        return this.logStart;
-      case "latest":
-        return this.highWatermark;
-      case "before_end":
-        return Math.max(this.logStart, this.highWatermark - start.count);
-      case "offset":
-        await this.#checkStart(start.offset);
-        return start.offset;
-      case "time": {
-        const { replica } = this.log;
-        if (replica === undefined) return this.logStart;
-        const { offset } = await this.log.unlessDeleted(this.#whole(replica).findTime(start.micros));
-        return Math.max(this.logStart, offset);
+  resolve(start: Start): Promise<number> {
+    return this.#pinned(async () => {
+      await this.log.ready();
+      switch (start.at) {
+        case "earliest":
+          checkBaseExplained(this.log);
+          return this.logStart;
+        case "latest":
+          return this.highWatermark;
+        case "before_end":
+          return Math.max(this.logStart, this.highWatermark - start.count);
+        case "offset":
+          await this.#checkStart(start.offset);
+          return start.offset;
+        case "time": {
+          const { replica } = this.log;
+          if (replica === undefined) return this.logStart;
+          const { offset } = await this.log.unlessDeleted(this.#whole(replica).findTime(start.micros));
+          return Math.max(this.logStart, offset);
+        }
       }
-    }
+    });
   }
 
   watch(listener: Watcher): () => void {
@@ -275,114 +330,126 @@ export class LocalStream implements Stream, RetainedStream {
     return here(this);
   }
 
-  async describe(): Promise<StreamDescription> {
-    const { log } = this;
-    await log.ready();
-    const committed = (await log.replica?.commitPosition()) ?? emptyPosition;
-    const { logStart, highWatermark, closeReason, snapshotPointer: snapshot } = this;
-    const storedBytes = log.replica?.storage.storedBytes ?? 0;
-    let times: Pick<StreamDescription, "firstAppendTimeMicros" | "lastAppendTimeMicros"> = {};
-    if (highWatermark > logStart) {
-      try {
-        // Until the leader has shortened the list after a trim, the time in the list is that of an earlier record.
-        const listed =
-          logStart < (log.replica?.storage.base.offset ?? 0) ? log.machine.facts.archive?.first : undefined;
-        const firstAppendTimeMicros = listed?.appendTimeMicros ?? (await log.times.of(logStart));
-        times = { firstAppendTimeMicros, lastAppendTimeMicros: await log.times.of(highWatermark - 1) };
-      } catch (error) {
-        // The stream was trimmed in the meantime: describe it again.
-        await log.ready();
-        if (this.logStart > logStart) return await this.describe();
-        // A corrupt stream is described as far as possible.
-        const isDamaged = error instanceof TailraceError && error.reason === "damaged";
-        if (!isDamaged && !(error instanceof HistoryUnknownError)) throw error;
+  describe(): Promise<StreamDescription> {
+    return this.#pinned(async () => {
+      const { log } = this;
+      await log.ready();
+      const committed = (await log.replica?.commitPosition()) ?? emptyPosition;
+      const { logStart, highWatermark, closeReason, snapshotPointer: snapshot } = this;
+      const storedBytes = log.replica?.storage.storedBytes ?? 0;
+      let times: Pick<StreamDescription, "firstAppendTimeMicros" | "lastAppendTimeMicros"> = {};
+      if (highWatermark > logStart) {
+        try {
+          // Until the leader has shortened the list after a trim, the time in the list is that of an earlier record.
+          const listed =
+            logStart < (log.replica?.storage.base.offset ?? 0) ? log.machine.facts.archive?.first : undefined;
+          const firstAppendTimeMicros = listed?.appendTimeMicros ?? (await log.times.of(logStart));
+          times = { firstAppendTimeMicros, lastAppendTimeMicros: await log.times.of(highWatermark - 1) };
+        } catch (error) {
+          // The stream was trimmed in the meantime: describe it again.
+          await log.ready();
+          if (this.logStart > logStart) return await this.describe();
+          // A corrupt stream is described as far as possible.
+          const isDamaged = error instanceof TailraceError && error.reason === "damaged";
+          if (!isDamaged && !(error instanceof HistoryUnknownError)) throw error;
+        }
       }
-    }
-    const archive = archivedPartOf(log);
-    const { lifetime, branches, isRetentionPaused } = log.stored;
-    const keptUntilMicros =
-      lifetime &&
-      keptUntilOf(lifetime, log.context.outages.recordedMicrosSince(lifetime.renewedMicros, log.stored.nodes));
-    return {
-      name: this.name,
-      id: this.id,
-      createdMicros: log.stored.createdMicros,
-      settings: this.settings,
-      logStart,
-      highWatermark,
-      ...times,
-      storedBytes,
-      digest: committed.digest,
-      nextIndex: committed.index,
-      state: this.#state(),
-      fence: log.machine.facts.fence,
-      closeReason,
-      ...(keptUntilMicros === undefined ? {} : { keptUntilMicros }),
-      ...(branches && { branches }),
-      ...(isRetentionPaused && { isRetentionPaused }),
-      ...(archive && { archive }),
-      ...(snapshot && { snapshot }),
-    };
+      const archive = archivedPartOf(log);
+      const { lifetime, branches, isRetentionPaused } = log.stored;
+      const keptUntilMicros =
+        lifetime &&
+        keptUntilOf(lifetime, log.context.outages.recordedMicrosSince(lifetime.renewedMicros, log.stored.nodes));
+      return {
+        name: this.name,
+        id: this.id,
+        createdMicros: log.stored.createdMicros,
+        settings: this.settings,
+        logStart,
+        highWatermark,
+        ...times,
+        storedBytes,
+        digest: committed.digest,
+        nextIndex: committed.index,
+        state: this.#state(),
+        fence: log.machine.facts.fence,
+        closeReason,
+        ...(keptUntilMicros === undefined ? {} : { keptUntilMicros }),
+        ...(branches && { branches }),
+        ...(isRetentionPaused && { isRetentionPaused }),
+        ...(archive && { archive }),
+        ...(snapshot && { snapshot }),
+      };
+    });
   }
 
-  async extent(): Promise<LogExtent> {
-    await this.log.ready();
-    const { replica } = this.log;
-    replica?.storage.rejectIfIncomplete("find the end of");
-    // Read the log's base (its first stored batch) before its end, so that the returned range includes the trim batch
-    // that set this base.
-    const baseIndex = replica?.storage.base.index ?? 0;
-    checkBaseExplained(this.log);
-    const { archive, logStart } = this.log.machine.facts;
-    if (archive !== undefined) await replica?.commitApplied();
-    const end = (await replica?.commitPosition()) ?? emptyPosition;
-    if (this.log.machine.facts.archive !== archive) return await this.extent();
-    const segments = replica?.storage.segmentSizes().filter(({ firstIndex }) => firstIndex < end.index) ?? [];
-    const kept = archive?.first !== undefined && endOf(archive).offset > logStart ? archive : undefined;
-    const gap = gapOf(this.log);
-    return {
-      baseIndex,
-      storedBytes: replica?.storage.storedBytes ?? 0,
-      segments,
-      archive: kept,
-      ...(gap && { gap }),
-      ...end,
-    };
-  }
-
-  async readPage(range: PageRange): Promise<ArchivePage> {
-    await this.log.ready();
-    const { replica } = this.log;
-    const page = replica && (await this.log.unlessDeleted(new ArchivedLog(this.log, replica).page(range)));
-    const { logStart, highWatermark: nextOffset } = this;
-    if (page === undefined) throw notStored(this.name, range.startIndex, { logStart, nextOffset });
-    return page;
-  }
-
-  async readLog({ startIndex, endIndex, maxBytes }: BatchRange): Promise<readonly StoredBatch[]> {
-    await this.log.ready();
-    // The state machine learns of a commit before `commit` has moved.
-    if (endIndex > (this.log.replica?.commit.index ?? 0)) await this.log.replica?.commitApplied();
-    if (endIndex > (this.log.replica?.commit.index ?? 0)) await this.confirm();
-    const { replica } = this.log;
-    if (replica === undefined) return [];
-    const checkStored = () => {
-      const { logStart, highWatermark: nextOffset } = this;
-      if (startIndex >= replica.storage.base.index) return;
+  extent(): Promise<LogExtent> {
+    return this.#pinned(async () => {
+      await this.log.ready();
+      const { replica } = this.log;
+      replica?.storage.rejectIfIncomplete("find the end of");
+      // Read the log's base (its first stored batch) before its end, so that the returned range includes the trim batch
+      // that set this base.
+      const baseIndex = replica?.storage.base.index ?? 0;
       checkBaseExplained(this.log);
-      const { archive } = this.log.machine.facts;
-      const isArchived = archive && startIndex >= keptStartOf(archive).index && startIndex < endOf(archive).index;
-      if (!isArchived) throw notStored(this.name, startIndex, { logStart, nextOffset });
-    };
-    checkStored();
-    const belowIndex = Math.min(endIndex, replica.commit.index);
-    if (startIndex >= belowIndex) return [];
-    // A trim may drop files during the read. The read's result or error is then replaced by `below_log_start`.
-    return await this.log.unlessDeleted(
-      this.#whole(replica)
-        .read({ from: { index: startIndex }, belowIndex, maxBytes })
-        .finally(checkStored),
-    );
+      const { archive, logStart } = this.log.machine.facts;
+      if (archive !== undefined) await replica?.commitApplied();
+      const end = (await replica?.commitPosition()) ?? emptyPosition;
+      if (this.log.machine.facts.archive !== archive) return await this.extent();
+      const segments = replica?.storage.segmentSizes().filter(({ firstIndex }) => firstIndex < end.index) ?? [];
+      const kept = archive?.first !== undefined && endOf(archive).offset > logStart ? archive : undefined;
+      const gap = gapOf(this.log);
+      return {
+        baseIndex,
+        storedBytes: replica?.storage.storedBytes ?? 0,
+        segments,
+        archive: kept,
+        ...(gap && { gap }),
+        ...end,
+      };
+    });
+  }
+
+  readPage(range: PageRange): Promise<ArchivePage> {
+    return this.#pinned(async () => {
+      await this.log.ready();
+      const { replica } = this.log;
+      const page = replica && (await this.log.unlessDeleted(new ArchivedLog(this.log, replica).page(range)));
+      const { logStart, highWatermark: nextOffset } = this;
+      if (page === undefined) throw notStored(this.name, range.startIndex, { logStart, nextOffset });
+      return page;
+    });
+  }
+
+  readLog({ startIndex, endIndex, maxBytes }: BatchRange): Promise<readonly StoredBatch[]> {
+    return this.#pinned(async () => {
+      await this.log.ready();
+      // The state machine learns of a commit before `commit` has moved.
+      if (endIndex > (this.log.replica?.commit.index ?? 0)) await this.log.replica?.commitApplied();
+      if (endIndex > (this.log.replica?.commit.index ?? 0)) await this.confirm();
+      const { replica } = this.log;
+      if (replica === undefined) return [];
+      const checkStored = () => {
+        const { logStart, highWatermark: nextOffset } = this;
+        if (startIndex >= replica.storage.base.index) return;
+        checkBaseExplained(this.log);
+        const { archive } = this.log.machine.facts;
+        const isArchived = archive && startIndex >= keptStartOf(archive).index && startIndex < endOf(archive).index;
+        if (!isArchived) throw notStored(this.name, startIndex, { logStart, nextOffset });
+      };
+      checkStored();
+      const belowIndex = Math.min(endIndex, replica.commit.index);
+      if (startIndex >= belowIndex) return [];
+      // A trim may drop files during the read. The read's result or error is then replaced by `below_log_start`.
+      return await this.log.unlessDeleted(
+        this.#whole(replica)
+          .read({ from: { index: startIndex }, belowIndex, maxBytes })
+          .finally(checkStored),
+      );
+    });
+  }
+
+  #pinned<T>(work: () => Promise<T>): Promise<T> {
+    return this.log.pinned(work());
   }
 
   /** The log with its archived part. */

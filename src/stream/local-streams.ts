@@ -5,6 +5,7 @@
  *   catalogue, and creates the missing ones. In a cluster, no log is created until the catalogue has caught up.
  * - A stream whose lifetime is over can't be found, and its name is free as soon as its deletion is complete.
  * - The draft of a fork holds its name, but only `forks` finds it.
+ * - Only the streams in use have objects (`resident-streams.ts`). A change of the catalogue creates none.
  * - Concurrent requests to create or delete the same stream share one record in `_meta`.
  * @module
  */
@@ -17,6 +18,7 @@ import { checkNoSecret, checkStreamName, consumersName, isSystemName } from "../
 import type { PrefixDefaults, StreamSettings } from "../model/stream-settings.ts";
 import { defaultThresholds, type Thresholds } from "../model/thresholds.ts";
 import { withDefaults } from "../model/with-defaults.ts";
+import { createdStateOf } from "../replica/checkpoints.ts";
 import { isExpectedError } from "../replica/replica-errors.ts";
 import type { Replicas } from "../replica/replicas.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
@@ -29,6 +31,7 @@ import { ChangeListeners } from "./change-listeners.ts";
 import { consumerSettings } from "./consumer-settings.ts";
 import { Creations, cannotCreate } from "./creations.ts";
 import { Expiry } from "./expiry.ts";
+import { mayHaveWriter } from "./hints.ts";
 import { LeaderChecks } from "./leader-checks.ts";
 import { LocalForks } from "./local-forks.ts";
 import { LocalLogs, succeeds } from "./local-logs.ts";
@@ -39,9 +42,10 @@ import { ProducerShares } from "./producer-shares.ts";
 import { RecentBatches } from "./producers.ts";
 import { Quotas } from "./quotas/quotas.ts";
 import { type Renew, StreamRenewals } from "./renewals.ts";
+import { ResidentStreams } from "./resident-streams.ts";
+import { retainedStreams } from "./retained-streams.ts";
 import { RetentionSchedule } from "./retention-schedule.ts";
 import { fillSettings, sameSettings } from "./settings.ts";
-import { SortedNames } from "./sorted-names.ts";
 import { Stamps } from "./stamps.ts";
 import {
   beganElsewhere,
@@ -56,7 +60,8 @@ import {
   streamReplaced,
   systemStream,
 } from "./stream-errors.ts";
-import { type StreamContext, StreamLog } from "./stream-log.ts";
+import { hasExpired, isRecovery, type StreamContext, StreamLog } from "./stream-log.ts";
+import { pageOfNames } from "./stream-names.ts";
 import type {
   CatalogueListener,
   CopyFacts,
@@ -121,12 +126,12 @@ export interface CatalogueCluster extends OutagesCluster {
 }
 
 /**
- * Opens the catalogue, and the log of every stream in it.
+ * Opens the catalogue, and the logs that must be open.
  * @throws {DataFolderError} The catalogue can't be read.
  */
 export async function openStreams(options: StreamsOptions): Promise<LocalStreams> {
   const meta = await MetaLog.open(options.logs, options, options.limits);
-  await options.logs.prepare(meta.catalogue.streams());
+  await options.logs.prepare([...options.logs.corruptGroups()].flatMap((id) => meta.catalogue.stream(id) ?? []));
   const streams = new LocalStreams(options, meta);
   try {
     await streams.reconcile();
@@ -139,13 +144,14 @@ export async function openStreams(options: StreamsOptions): Promise<LocalStreams
 
 /** Delay before retrying to read the catalogue after running out of file handles. */
 const readRetryMs = 100;
+/** Beyond this many running removals, the log of a deleted idle stream waits for a pass, and releases no archived piece. */
+const removalsMax = 10_000;
 
 export class LocalStreams implements Streams<LocalStream> {
   readonly #options: StreamsOptions;
   readonly #meta: MetaLog;
   readonly #context: StreamContext;
-  readonly #byName = new Map<string, LocalStream>();
-  readonly #names: SortedNames;
+  readonly #residents: ResidentStreams;
   readonly #creations: Creations;
   readonly #retention: RetentionSchedule;
   readonly #expiry: Expiry;
@@ -157,6 +163,8 @@ export class LocalStreams implements Streams<LocalStream> {
   /** Running removals of logs, by stream id. */
   readonly #removals = new Map<number, Promise<void>>();
   readonly #changeListeners = new ChangeListeners();
+  /** Whether a stream has objects only while it is in use. */
+  #isOnDemand = false;
   readonly forks: LocalForks;
   readonly quotas: Quotas;
   readonly stamps: Stamps;
@@ -175,14 +183,12 @@ export class LocalStreams implements Streams<LocalStream> {
     this.#meta = meta;
     this.#renewals = renewals;
     this.stamps = new Stamps(clock);
-    this.#writers = new WriterTimeouts(clock, failed, options.acceptsCalls, options.backlog);
-    this.#logs = new LocalLogs({ logs, meta, clock, failed, logOf: (id) => this.byId(id)?.log });
-    const streams = () => this.#byName.values();
+    const { acceptsCalls = () => true, warn = () => {}, lastActiveMicros = 0, backlog } = options;
+    this.#writers = new WriterTimeouts({ clock, logOf: (id) => this.#timedLog(id), failed, acceptsCalls, backlog });
     const defaultsOf = (name: string) => this.#settingsOf(name, {});
     const { residentMax } = thresholds;
     const peek = (id: number) => this.peek(id);
     this.quotas = new Quotas({ clock, time, peek, residentMax, defaultsOf, catalogue: () => meta.catalogue });
-    const { acceptsCalls = () => true, warn = () => {}, lastActiveMicros = 0 } = options;
     const isServing = () => acceptsCalls() && (cluster?.isLed() ?? true);
     this.outages = new Outages({ meta, clock, time, isServing, lastActiveMicros, cluster, warn, failed });
     this.#context = {
@@ -192,11 +198,14 @@ export class LocalStreams implements Streams<LocalStream> {
       quotas: this.quotas,
       recentBatches: new RecentBatches(),
       producerShares: new ProducerShares(clock),
-      idOf: (name) => this.#byName.get(name)?.id,
+      idOf: (name) => this.#residents.idOf(name),
       segmentStarted: (log) => this.#segmentStarted(log),
       writers: this.#writers,
-      replicaAttached: (log) => this.#timeWriter(log),
-      replicaLost: (log) => this.#logs.check(log),
+      replicaAttached: (log) => {
+        this.#logs.check(log.stored.id);
+        this.#timeWriter(log);
+      },
+      replicaLost: (log) => this.#logs.check(log.stored.id),
       markFactor: async (id) => {
         const change = { kind: "factorMarked", id } as const;
         if (this.catalogue.uses("many_streams")) await (cluster ? cluster.propose(change) : meta.append(change));
@@ -215,7 +224,15 @@ export class LocalStreams implements Streams<LocalStream> {
       closedCount: 0,
       isStopped: false,
     };
-    const named = (name: string) => this.#byName.get(name);
+    const residents = new ResidentStreams({ context: this.#context, meta, archive, clock, thresholds });
+    this.#residents = residents;
+    this.#logs = new LocalLogs({ logs, meta, clock, failed, residents, usage: this.#context.usage });
+    logs.follow({
+      isIdle: (id) => residents.resident(id) === undefined && meta.catalogue.has(id),
+      nodesOf: (id) => meta.catalogue.nodesOf(id),
+      open: (id) => residents.get(id),
+    });
+    const named = (name: string) => residents.named(name);
     this.#creations = new Creations(meta, this.#context, clock, {
       count: () => this.count,
       named,
@@ -224,9 +241,10 @@ export class LocalStreams implements Streams<LocalStream> {
     });
     // rule retention-uses-agreed-time: otherwise a leader whose clock is ahead would delete records early
     const nowMicros = () => time.now()?.earliestMicros;
+    const streams = () => retainedStreams({ context: this.#context, catalogue: meta.catalogue, residents });
     this.#retention = new RetentionSchedule({ clock, nowMicros, intervalMs, streams, broken: options.broken });
     const remove = async (id: number) => await this.#deleteOnce(this.byId(id));
-    const isClosedHere = (id: number) => this.byId(id)?.closed === true;
+    const isClosedHere = (id: number) => isClosed(this.peek(id));
     const leaderChecks = cluster && new LeaderChecks({ meta, wake: cluster.wake, isClosedHere });
     this.#leaderChecks = leaderChecks;
     this.#expiry = new Expiry({ meta, clock, time, renewals, outages: this.outages, remove, failed, leaderChecks });
@@ -237,10 +255,10 @@ export class LocalStreams implements Streams<LocalStream> {
       reserve: (draft, requester) => this.#reserve(draft, requester),
       remove,
     });
-    this.#byName.set(meta.state.name, metaStream(meta, this.#context));
+    residents.add(metaStream(meta, this.#context));
     this.#allowDormancy();
-    for (const stored of meta.catalogue.streams()) this.#add(stored);
-    this.#names = new SortedNames([...this.#byName.values()].filter(({ log }) => !log.isDraft));
+    for (const name of [auditName, consumersName]) named(name);
+    for (const { id } of meta.catalogue.scan()) this.#add(id);
     this.quotas.catalogueChanged();
     meta.follow({
       changed: (events) => this.#changed(events),
@@ -256,8 +274,13 @@ export class LocalStreams implements Streams<LocalStream> {
 
   /** Number of streams, not counting system streams. */
   get count(): number {
-    const system = [auditName, consumersName].filter((name) => this.#byName.has(name));
-    return this.#byName.size - system.length - 1;
+    const system = [auditName, consumersName].filter((name) => this.#residents.idOf(name) !== undefined);
+    return this.catalogue.size - system.length;
+  }
+
+  /** The streams that have objects. */
+  get residents(): Pick<ResidentStreams, "size" | "counts" | "archivedBytesOf" | "mayBeArchived"> {
+    return this.#residents;
   }
 
   /** What this node has done as a leader since its start. */
@@ -281,7 +304,7 @@ export class LocalStreams implements Streams<LocalStream> {
     return this.#meta;
   }
 
-  /** The committed catalogue. A checkpoint from another node replaces the object, so don't keep it. */
+  /** The committed catalogue. */
   get catalogue(): CatalogueView {
     return this.#meta.catalogue;
   }
@@ -305,29 +328,17 @@ export class LocalStreams implements Streams<LocalStream> {
 
   /** Undefined for a stream without objects. */
   resident(id: number): LocalStream | undefined {
-    return this.byId(id);
+    return id === metaGroup ? undefined : this.#residents.resident(id);
   }
 
   /** Creates nothing. Undefined unless this node has a copy of the stream. */
   peek(id: number): CopyFacts | undefined {
-    const { replica, isLoaded, closeReason } = this.byId(id)?.log ?? {};
-    if (replica === undefined) return undefined;
-    const { commit, storage, status } = replica;
-    return {
-      commit,
-      baseOffset: storage.base.offset,
-      storedBytes: storage.storedBytes,
-      appendTimeMicros: storage.durableEnd.appendTimeMicros,
-      leadingTerm: status.leadingTerm,
-      close: isLoaded ? (closeReason ?? "open") : "unknown",
-    };
+    return id === metaGroup ? undefined : this.#residents.peek(id);
   }
 
   /** Makes the stream resident, so a pass over all streams must use `peek`. */
-  byId(group: number): LocalStream | undefined {
-    const name = this.#meta.catalogue.stream(group)?.creation.name;
-    const stream = name === undefined ? undefined : this.#byName.get(name);
-    return stream?.id === group ? stream : undefined;
+  byId(id: number): LocalStream | undefined {
+    return id === metaGroup ? undefined : this.#residents.get(id);
   }
 
   /** Resolves once all committed changes of the catalogue are applied on this node. */
@@ -344,7 +355,7 @@ export class LocalStreams implements Streams<LocalStream> {
     this.#allowDormancy();
     const visible: CatalogueEvent[] = [];
     for (const event of events) {
-      const wasDraft = this.#byName.get(event.stream.creation.name)?.log.isDraft;
+      const wasDraft = event.kind === "changed" && event.before.fork?.isDraft;
       // For clients, a fork is created when its draft is completed.
       if (!event.stream.fork?.isDraft) visible.push(wasDraft ? { kind: "created", stream: event.stream } : event);
       this.#apply(event);
@@ -353,10 +364,7 @@ export class LocalStreams implements Streams<LocalStream> {
     this.quotas.catalogueChanged();
     this.#options.logs.known(this.#meta.catalogue.end);
     // Create logs only now: a later event may have deleted the stream, or moved it away.
-    for (const { stream } of events) {
-      const log = this.byId(stream.id)?.log;
-      if (log !== undefined) this.#logs.createIfPlaced(log);
-    }
+    for (const { stream } of events) this.#logs.createIfPlaced(stream.id);
     this.#changeListeners.notify(visible);
   }
 
@@ -372,13 +380,16 @@ export class LocalStreams implements Streams<LocalStream> {
   /** Whether `get` would find the stream. It is cheaper than the error. */
   has(name: string, streamId?: number): boolean {
     this.#checkServed();
-    const log = this.#byName.get(name)?.log;
-    return log !== undefined && !log.isDraft && !log.hasExpired && (streamId ?? log.stored.id) === log.stored.id;
+    const id = this.#residents.idOf(name);
+    if (id === undefined || (streamId ?? id) !== id) return false;
+    const entry = this.#residents.resident(id)?.log.stored ?? this.catalogue.peek(id);
+    return entry !== undefined && !entry.fork?.isDraft && !hasExpired(entry, this.#context.time);
   }
 
   /** Whether the log of the catalogue, committed or not, has a stream of this name or forks of one. */
   mentions(name: string): boolean {
-    return this.#byName.has(name) || this.hasForks(name) || this.#meta.catalogue.uncommittedNames().includes(name);
+    const isTaken = this.#residents.idOf(name) !== undefined;
+    return isTaken || this.hasForks(name) || this.#meta.catalogue.uncommittedNames().includes(name);
   }
 
   async find(name: string, streamId?: number): Promise<LocalStream> {
@@ -395,9 +406,9 @@ export class LocalStreams implements Streams<LocalStream> {
     this.#checkServed();
     if (isSystemName(name)) throw systemStream(name, "stream", "appended to");
     const mayCreate = this.#options.createOnAppend && streamId === undefined;
-    if (mayCreate && isEnding(this.#byName.get(name))) await this.#freeName(name);
-    if (mayCreate) checkNoDraft(this.#byName.get(name));
-    if (!mayCreate || this.#byName.has(name)) return this.#find(name, streamId, "stream");
+    if (mayCreate && isEnding(this.#residents.named(name))) await this.#freeName(name);
+    if (mayCreate) checkNoDraft(this.#residents.named(name));
+    if (!mayCreate || this.#residents.named(name)) return this.#find(name, streamId, "stream");
     checkStreamName(name, "stream");
     checkNoSecret(name, "stream");
     const creation = this.#creations.get(name) ?? this.#start(name, given, requester, wishes);
@@ -420,8 +431,8 @@ export class LocalStreams implements Streams<LocalStream> {
     if (wishes.unlessForks && this.hasForks(name)) throw nameHasForks(name);
     const asked = this.#settingsOf(name, given);
     const settings = this.quotas.boundsOf(name).settings(asked, given);
-    if (isEnding(this.#byName.get(name))) await this.#freeName(name);
-    const existing = this.#byName.get(name);
+    if (isEnding(this.#residents.named(name))) await this.#freeName(name);
+    const existing = this.#residents.named(name);
     checkNoDraft(existing);
     const pending = this.#creations.get(name);
     const isNew = existing === undefined && pending === undefined;
@@ -464,9 +475,9 @@ export class LocalStreams implements Streams<LocalStream> {
   async #reserve(draft: NewDraft, requester: Requester | undefined): Promise<LocalStream> {
     const { name, settings } = draft;
     this.#checkServed();
-    if (isEnding(this.#byName.get(name))) await this.#freeName(name);
+    if (isEnding(this.#residents.named(name))) await this.#freeName(name);
     const stream =
-      this.#byName.get(name) ??
+      this.#residents.named(name) ??
       (await (this.#creations.get(name) ?? this.#startUnlessLate(name, settings, requester, { draft })).stream);
     await this.#createLog(stream);
     return stream;
@@ -478,10 +489,13 @@ export class LocalStreams implements Streams<LocalStream> {
   }
 
   hasForks(name: string): boolean {
-    const isLiving = (stream: LocalStream | undefined) =>
-      stream !== undefined && !stream.log.isDraft && !isEnding(stream);
-    if (isLiving(this.#byName.get(name))) return false;
-    for (const id of this.#meta.catalogue.descendantsOf(name)) if (isLiving(this.byId(id))) return true;
+    const isLiving = (id: number | undefined) => {
+      const entry = id === undefined ? undefined : this.catalogue.peek(id);
+      if (entry === undefined || entry.fork?.isDraft || this.resident(entry.id)?.log.isDeleting) return false;
+      return !entry.isDeleting && !hasExpired(entry, this.#context.time);
+    };
+    if (isLiving(this.#residents.idOf(name))) return false;
+    for (const id of this.#meta.catalogue.descendantsOf(name)) if (isLiving(id)) return true;
     return false;
   }
 
@@ -489,7 +503,7 @@ export class LocalStreams implements Streams<LocalStream> {
     this.#checkServed();
     if (isSystemName(name)) throw systemStream(name, "name", "deleted");
     // The reconciler completes the deletion of an expired stream by its id.
-    const known = this.#byName.get(name);
+    const known = this.#residents.named(name);
     const isById = known !== undefined && known.id === streamId && (!known.log.isDraft || known.log.isDeleting);
     const stream = isById ? known : this.#find(name, streamId, "name");
     await this.#deleteOnce(stream);
@@ -515,13 +529,13 @@ export class LocalStreams implements Streams<LocalStream> {
 
   isDeleted(id: number): boolean {
     const { catalogue } = this.#meta;
-    return id !== metaGroup && id < catalogue.end && catalogue.stream(id) === undefined;
+    return id !== metaGroup && id < catalogue.end && !catalogue.has(id);
   }
 
   /** Returns a system stream, and creates it if it doesn't exist. */
   async #system(name: string, settings: StreamSettings): Promise<LocalStream> {
     this.#checkServed();
-    const known = this.#byName.get(name);
+    const known = this.#residents.named(name);
     const stream = known ?? (await (this.#creations.get(name) ?? this.#creations.begin(name, settings)).stream);
     if (this.#options.logs.holds(stream.log.stored))
       await orDiskFull(stream.log.createLog(), `Cannot create stream "${name}"`, { stream: name });
@@ -532,19 +546,20 @@ export class LocalStreams implements Streams<LocalStream> {
 
   list(request: PageRequest): StreamPage<LocalStream> {
     const page = this.names(request);
-    const streams = page.streams.flatMap(({ name }) => this.#byName.get(name) ?? []);
+    const streams = page.streams.flatMap(({ id }) => this.#residents.get(id) ?? []);
     return { ...page, streams: streams.filter(({ log }) => !log.hasExpired) };
   }
 
   names(request: PageRequest): StreamPage<NamedStream> {
     this.#checkServed();
-    return this.#names.page(request);
+    return pageOfNames(this.catalogue, request);
   }
 
   /** From now on every call is rejected with `not_ready`. */
   stop(): void {
     this.#context.isStopped = true;
     this.#logs.stop();
+    this.#residents.stop();
     this.#retention.stop();
     this.#expiry.stop();
     this.outages.stop();
@@ -554,20 +569,38 @@ export class LocalStreams implements Streams<LocalStream> {
   }
 
   #allowDormancy(): void {
+    const { logs } = this.#options;
     // rule dormancy-follows-the-gate: an older node would wait for a leader of every group, and keep campaigning
-    if (this.catalogue.uses("many_streams")) this.#options.logs.allowDormancy?.();
-    if (!this.catalogue.uses("packed_streams")) return;
-    this.#options.logs.allowPacking?.((id) => id === metaGroup || id === this.catalogue.idOf(consumersName));
+    if (this.catalogue.uses("many_streams")) logs.allowDormancy?.();
+    if (this.catalogue.uses("packed_streams"))
+      logs.allowPacking?.((id) => id === metaGroup || id === this.catalogue.idOf(consumersName));
+    if (this.#isOnDemand || !(logs.isStandalone || this.catalogue.uses("many_streams"))) return;
+    this.#isOnDemand = true;
+    this.#residents.allowDrops();
   }
 
-  #add(stored: StoredStream): LocalStream {
-    const stream = new LocalStream(new StreamLog(stored, undefined, this.#context), this.#options.archive);
-    this.#byName.set(stream.name, stream);
+  /** Takes note of a stream at the start, or after its creation. */
+  #add(id: number): void {
+    const { logs } = this.#options;
     // A new stream's log exists if the node restarted before it knew that the creation was committed.
-    stream.log.open();
-    if (stream.log.replica === undefined) this.#timeWriter(stream.log);
-    this.#logs.check(stream.log);
-    return stream;
+    const idle = this.#isOnDemand && this.resident(id) === undefined ? logs.idle(id) : undefined;
+    // A corrupt log must not count as absent while it waits for its rebuild.
+    const mustOpen = idle === undefined && (!this.#isOnDemand || logs.peek(id)?.corruption !== undefined);
+    const log = (mustOpen ? this.byId(id) : this.resident(id))?.log;
+    this.#logs.check(id);
+    if (log !== undefined) {
+      if (log.replica === undefined) this.#timeWriter(log);
+    } else if (idle ? mayHaveWriter(idle.hints) : logs.isStandalone) {
+      // rule idle-writer-is-timed: a stream that was open before the start would never be closed
+      if (this.catalogue.uses(writerTimeouts)) this.#writers.addIdle(id);
+    }
+  }
+
+  /** See `WriterTimeoutsOptions.logOf`. */
+  #timedLog(id: number): StreamLog | undefined {
+    const stored = this.catalogue.stream(id);
+    const hasTimeout = stored !== undefined && createdStateOf(stored.creation).settings.writerTimeoutS > 0;
+    return hasTimeout ? this.byId(id)?.log : undefined;
   }
 
   #timeWriter(log: StreamLog): void {
@@ -575,12 +608,12 @@ export class LocalStreams implements Streams<LocalStream> {
   }
 
   #segmentStarted(log: StreamLog): void {
-    const stream = this.#byName.get(log.name);
+    const stream = this.#residents.resident(log.stored.id);
     if (stream?.log === log) this.#retention.segmentStarted(stream);
   }
 
   #find(name: string, streamId: number | undefined, field: string): LocalStream {
-    const stream = this.#byName.get(name);
+    const stream = this.#residents.named(name);
     if (stream === undefined || stream.log.isDraft) {
       checkStreamName(name, field);
       throw streamNotFound(name);
@@ -597,7 +630,7 @@ export class LocalStreams implements Streams<LocalStream> {
 
   /** Deletes the stream that is ending, unless a recovery pauses its expiry first. */
   async #freeName(name: string): Promise<void> {
-    const stream = this.#byName.get(name);
+    const stream = this.#residents.named(name);
     if (stream && this.#leaderChecks?.isNeeded(stream.id, "fixed")) {
       await this.#leaderChecks.confirm(stream.id, "fixed");
       await this.#context.confirmCatalogue();
@@ -610,7 +643,8 @@ export class LocalStreams implements Streams<LocalStream> {
   async #deleteOnce(stream: LocalStream | undefined): Promise<void> {
     if (stream === undefined) return;
     const deletion =
-      this.#deletions.get(stream.id) ?? this.#delete(stream).finally(() => this.#deletions.delete(stream.id));
+      this.#deletions.get(stream.id) ??
+      stream.log.pinned(this.#delete(stream)).finally(() => this.#deletions.delete(stream.id));
     this.#deletions.set(stream.id, deletion);
     await deletion;
   }
@@ -624,6 +658,8 @@ export class LocalStreams implements Streams<LocalStream> {
       // rule close-in-every-cluster: a stream without a placement has a leader, too
       const mustClose = !logs.isStandalone || stream.log.stored.nodes.length > 0;
       let closedEnd = 0;
+      // A close spares the stream an election, and its subscriptions must learn of it.
+      if (!stream.isLoaded && isClosed(this.peek(id))) await stream.ready().catch(() => {});
       // rule only-final-close-skips-deleting: after a recovery, this copy may have a close that the stream has lost
       const isFinal = stream.closed && !this.#meta.catalogue.mayBeRecovered(id);
       if (!mustClose) stream.log.markDeleting(true);
@@ -643,44 +679,56 @@ export class LocalStreams implements Streams<LocalStream> {
   }
 
   /** Applies a change of the catalogue to this node. */
-  #apply({ kind, stream: stored }: CatalogueEvent): void {
-    const { name } = stored.creation;
-    switch (kind) {
+  #apply(event: CatalogueEvent): void {
+    const { id, creation } = event.stream;
+    const { name } = creation;
+    switch (event.kind) {
       case "created": {
-        const stream = this.#add(stored);
-        this.quotas.added(stored.id, name);
+        // The client of a standalone node is about to use its stream.
+        if (isSystemName(name) || this.#options.logs.isStandalone) this.byId(id);
+        this.#add(id);
+        this.quotas.added(id, name);
         this.stamps.changed(name);
-        const isRecorded = this.catalogue.facts.uptime !== undefined;
-        if (!isRecorded && !stream.log.isSystem && stream.log.createdSettings.retentionAgeS > 0) this.outages.need();
-        if (!stream.log.isDraft) this.#names.add(stream);
+        const mayNeedUptime = this.catalogue.facts.uptime === undefined && !isSystemName(name);
+        if (mayNeedUptime && createdStateOf(creation).settings.retentionAgeS > 0) this.outages.need();
         return;
       }
       case "changed": {
-        const stream = this.#byName.get(name);
-        if (stream?.id !== stored.id) return;
-        const isCompleted = stream.log.isDraft && !stored.fork?.isDraft;
-        if (isCompleted) this.#names.add(stream);
-        stream.log.changed(stored);
-        if (isCompleted) this.#timeWriter(stream.log);
-        this.#logs.check(stream.log);
+        const { stream: stored, before } = event;
+        const log = this.resident(id)?.log;
+        if (log) log.changed(stored, before);
+        else if (isRecovery(before, stored)) this.#residents.recovered(id);
+        const isCompleted = before.fork?.isDraft && !stored.fork?.isDraft;
+        if (isCompleted && log) this.#timeWriter(log);
+        if (isCompleted && !log) this.#add(id);
+        else this.#logs.check(id);
         return;
       }
-      case "deleted": {
-        const stream = this.#byName.get(name);
-        if (stream?.id !== stored.id) return;
-        this.#byName.delete(name);
+      case "deleted":
+        this.#removeLog(event.stream);
         this.stamps.changed(name);
-        this.quotas.removed(stored.id, name);
-        if (!stream.log.isDraft) this.#names.delete(name);
-        // The stream is deleted even if its log can't be removed now.
-        const removal = succeeds(stream.log.end())
-          .then((isRemoved) => (isRemoved ? undefined : this.#logs.removeLater(stored.id)))
-          .finally(() => this.#removals.delete(stored.id));
-        this.#removals.set(stored.id, removal);
-        removal.catch((error: unknown) => this.#unexpected(error));
+        this.quotas.removed(id, name);
         return;
-      }
     }
+  }
+
+  #removeLog(stored: StoredStream): void {
+    const { id } = stored;
+    const isHere = this.#options.logs.isHere(id);
+    const opens = isHere && this.#removals.size < removalsMax;
+    const log = (this.resident(id) ?? (opens ? this.#residents.open(stored) : undefined))?.log;
+    this.#residents.remove(stored);
+    this.#logs.forget(id);
+    if (log === undefined) {
+      if (isHere) this.#logs.removeLater(id);
+      return;
+    }
+    // The stream is deleted even if its log can't be removed now.
+    const removal = succeeds(log.end())
+      .then((isRemoved) => (isRemoved ? undefined : this.#logs.removeLater(id)))
+      .finally(() => this.#removals.delete(id));
+    this.#removals.set(id, removal);
+    removal.catch((error: unknown) => this.#unexpected(error));
   }
 
   /** Receives the errors of background work that no caller awaits. */
@@ -708,6 +756,10 @@ function extentOf(log: StreamLog, closedEnd: number) {
   const extent = { name, createdMicros: stored.createdMicros, startOffset: stored.creation.startOffset, endOffset };
   const canTell = replica?.isLoaded && replica.storage.durableEnd.offset >= endOffset;
   return canTell ? { ...extent, closed: log.machine.closedAt !== undefined } : extent;
+}
+
+function isClosed(copy: CopyFacts | undefined): boolean {
+  return copy !== undefined && copy.close !== "open" && copy.close !== "unknown";
 }
 
 /** Whether a creation must first complete the deletion of this holder of its name. */

@@ -26,8 +26,6 @@ import { orDiskFull } from "./stream-errors.ts";
 
 export { metaGroup, metaName };
 
-/** The size at which a segment of `_meta` rolls is a multiple of this. */
-const segmentStepBytes = 4 << 20;
 const readMaxBytes = 256 << 10;
 const catalogueCopiesPerSegment = 3;
 /** A start replays the changes of a segment. Beside pages, these two limits keep that to about two seconds. */
@@ -98,7 +96,8 @@ export class MetaLog {
     first: FirstStart & { readonly thresholds?: Thresholds | undefined },
     limits: Limits,
   ): Promise<MetaLog> {
-    const machine = new MetaMachine();
+    const { pageMaxBytes, metaSegmentBytes } = first.thresholds ?? defaultThresholds;
+    const machine = new MetaMachine(metaSegmentBytes);
     const replica =
       replicas.open({ id: metaGroup, nodes: [] }, machine) ?? (await createMeta(replicas, machine, first));
     await replica.ready();
@@ -110,7 +109,6 @@ export class MetaLog {
     });
     // rule standalone-needs-all-pages: it removes every log that its catalogue doesn't list
     if (replicas.isStandalone && machine.lacksPages) throw corruptCatalogue(missingPages);
-    const { pageMaxBytes } = first.thresholds ?? defaultThresholds;
     return new MetaLog(replica, machine, { createdMicros: base?.appendTimeMicros ?? 0, limits, pageMaxBytes });
   }
 
@@ -282,6 +280,12 @@ class MetaMachine implements GroupMachine {
   #state: GroupState | undefined;
   #catalogue: Catalogue | undefined;
   #settings: VersionedSettings | undefined;
+  readonly #stepBytes: number;
+
+  /** @param stepBytes See `Thresholds.metaSegmentBytes`. */
+  constructor(stepBytes: number) {
+    this.#stepBytes = stepBytes;
+  }
 
   get catalogue(): Catalogue {
     return present(this.#catalogue, "_meta is loaded before it is used");
@@ -307,10 +311,10 @@ class MetaMachine implements GroupMachine {
     const { settings } = this.state;
     const { entryBytes, streamBytes, paging } = this.catalogue;
     const { pageBytes } = paging.latest;
-    const stepsFor = (bytes: number) => 1 + Math.floor((catalogueCopiesPerSegment * bytes) / segmentStepBytes);
+    const stepsFor = (bytes: number) => 1 + Math.floor((catalogueCopiesPerSegment * bytes) / this.#stepBytes);
     const steps = pageBytes === 0 ? stepsFor(streamBytes) : Math.min(stepsFor(entryBytes), segmentStepsMax);
     const isLong = pageBytes > 0 && paging.entryChanges >= entryChangesMax;
-    const segmentMaxBytes = pageBytes + (isLong ? 0 : Math.min(steps * segmentStepBytes, settings.segmentMaxBytes));
+    const segmentMaxBytes = pageBytes + (isLong ? 0 : Math.min(steps * this.#stepBytes, settings.segmentMaxBytes));
     // The replica detects a change by the object's identity.
     if (this.#settings?.segmentMaxBytes !== segmentMaxBytes) this.#settings = { ...settings, segmentMaxBytes };
     return this.#settings;

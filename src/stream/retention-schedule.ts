@@ -19,7 +19,7 @@ export interface RetainedStream {
   /** Whether a check may find something to remove. */
   isRetentionDue(nowMicros: number | undefined): boolean;
   retain(nowMicros: number | undefined): Promise<void>;
-  /** Reports the stream's size to the node's `Usage`. */
+  /** Reports the stream's size to the node's `Usage`, and its hints to its log. */
   recount(): void;
 }
 
@@ -29,14 +29,15 @@ export interface RetentionOptions {
   readonly nowMicros?: () => number | undefined;
   /** Interval between the starts of two rounds. A round checks all streams, in one or more ticks. */
   readonly intervalMs: number;
-  /** The streams that exist when a round begins. */
-  readonly streams: () => Iterable<RetainedStream>;
+  /** The streams of a round, fetched as it proceeds. Undefined stands for an idle stream that has no work. */
+  readonly streams: () => Iterable<RetainedStream | undefined>;
   /** Receives the unexpected errors of checks. The node must exit. */
   readonly broken: (error: unknown) => void;
 }
 
 /** With many streams the interval grows to this much for each, to keep an idle node idle. */
 const intervalPerStreamMs = 0.5;
+const grownIntervalMaxMs = 120_000;
 /** Limits per tick: the number of streams visited, and the number of checks that may need the disk or other nodes. */
 const tickMaxStreams = 2000;
 const tickMaxChecks = 50;
@@ -64,10 +65,10 @@ const newSegmentDelayMs = 1000;
 
 export class RetentionSchedule {
   readonly #options: RetentionOptions;
-  /** Streams that are still to be checked in this round. */
-  #round: RetainedStream[] = [];
-  /** When the next round begins. */
-  #roundAtMs: number;
+  /** Streams that are still to be checked in this round. Undefined between rounds. */
+  #round: Iterator<RetainedStream | undefined> | undefined;
+  #roundBeganAtMs: number;
+  #roundStreams = 0;
   readonly #withNewSegment = new Set<RetainedStream>();
   /** Streams whose check continues in the background. They are not checked again until it ends. */
   readonly #inBackground = new Set<RetainedStream>();
@@ -78,7 +79,7 @@ export class RetentionSchedule {
 
   constructor(options: RetentionOptions) {
     this.#options = options;
-    this.#roundAtMs = options.clock.monotonicMs() + options.intervalMs;
+    this.#roundBeganAtMs = options.clock.monotonicMs();
     this.#schedule(options.intervalMs);
   }
 
@@ -104,20 +105,21 @@ export class RetentionSchedule {
   }
 
   async #tick(): Promise<void> {
-    const { clock, intervalMs, streams, nowMicros: timeOf = () => clock.nowMicros() } = this.#options;
+    const { clock, streams, nowMicros: timeOf = () => clock.nowMicros() } = this.#options;
     this.#isRunning = true;
-    if (this.#round.length === 0 && clock.monotonicMs() >= this.#roundAtMs) {
-      this.#round = [...streams()].reverse();
-      this.#roundAtMs = clock.monotonicMs() + Math.max(intervalMs, intervalPerStreamMs * this.#round.length);
+    if (this.#round === undefined && clock.monotonicMs() >= this.#roundAtMs) {
+      this.#round = streams()[Symbol.iterator]();
+      this.#roundBeganAtMs = clock.monotonicMs();
+      this.#roundStreams = 0;
     }
     let nowMicros = timeOf();
     let checks = 0;
     let checkingMs = 0;
     let loadingMs = 0;
     for (let passed = 0; passed < tickMaxStreams && checks < tickMaxChecks && !this.#isStopped; passed++) {
+      if (this.#isOver) break;
       const stream = this.#next();
-      if (stream === undefined) break;
-      if (!this.#needsCheck(stream, nowMicros)) continue;
+      if (stream === undefined || !this.#needsCheck(stream, nowMicros)) continue;
       const isLoading = !stream.isLoaded;
       const sinceMs = clock.monotonicMs();
       await this.#awaitBriefly(stream, this.#retain(stream, nowMicros));
@@ -132,8 +134,17 @@ export class RetentionSchedule {
     // A check that removes files also syncs the disk. Pause at least as long as the checks took, to leave half of the
     // time for the syncs of appends.
     const pauseMs = Math.min(Math.max(tickPauseMs, loadingPauses * loadingMs, checkingMs), pauseMaxMs);
-    const isOver = this.#round.length === 0 && this.#withNewSegment.size === 0;
-    this.#schedule(isOver ? Math.max(this.#roundAtMs - clock.monotonicMs(), pauseMs) : pauseMs);
+    this.#schedule(this.#isOver ? Math.max(this.#roundAtMs - clock.monotonicMs(), pauseMs) : pauseMs);
+  }
+
+  get #isOver(): boolean {
+    return this.#round === undefined && this.#withNewSegment.size === 0;
+  }
+
+  /** When the next round begins. */
+  get #roundAtMs(): number {
+    const grownMs = Math.min(intervalPerStreamMs * this.#roundStreams, grownIntervalMaxMs);
+    return this.#roundBeganAtMs + Math.max(this.#options.intervalMs, grownMs);
   }
 
   #next(): RetainedStream | undefined {
@@ -141,7 +152,10 @@ export class RetentionSchedule {
       this.#withNewSegment.delete(stream);
       return stream;
     }
-    return this.#round.pop();
+    const next = this.#round?.next();
+    if (next?.done === false) this.#roundStreams += 1;
+    else this.#round = undefined;
+    return next?.done === false ? next.value : undefined;
   }
 
   /** Returns false if the state in memory shows that there is nothing to do, as it does for most streams. */
@@ -173,6 +187,7 @@ export class RetentionSchedule {
     try {
       await stream.ready();
       if (stream.isRetentionDue(nowMicros)) await stream.retain(nowMicros);
+      stream.recount();
     } catch (error) {
       // The stream was deleted, is corrupt or has another leader, or the disk is full. The next round tries again.
       if (!isExpectedError(error) && !this.#isStopped) this.#options.broken(error);

@@ -114,9 +114,22 @@ export class StreamRetention {
     const skip = this.#skip;
     if (skip === undefined || (nowMicros ?? 0) >= skip.untilMicros) return true;
     if (nowMicros !== undefined && nowMicros < (skip.checkedMicros ?? 0) - clockToleranceMicros) return true;
-    const segments = replica.storage.segmentSizes();
-    if (skip.newest !== segments.at(-1)?.firstIndex || bytesOf(segments) >= skip.sizeBytes) return true;
-    return skip.end !== undefined && skip.end !== replica.commit.offset;
+    return isOutdated(skip, replica);
+  }
+
+  /**
+   * When `isDue` becomes true, if the log doesn't change and retention is not paused. 0 if no check has found that out.
+   */
+  get dueMicros(): number {
+    const { replica, logStart, machine } = this.#log;
+    if (replica === undefined) return never;
+    const { storage, commit } = replica;
+    const hasOnlyTrimmed = storage.base.offset < logStart && logStart >= commit.offset;
+    const trimmedMicros = hasOnlyTrimmed ? this.#trimmedUntilMicros : never;
+    const { retentionBytes, retentionAgeS } = machine.facts.settings;
+    if (retentionBytes === 0 && retentionAgeS === 0) return trimmedMicros;
+    const skip = this.#skip;
+    return skip === undefined || isOutdated(skip, replica) ? 0 : Math.min(skip.untilMicros, trimmedMicros);
   }
 
   /** Decides which part of the log to keep at `nowMicros`. */
@@ -261,6 +274,13 @@ export function firstKept(segments: readonly SegmentSize[], keepBytes: number): 
     if (bytes >= keepBytes) return at;
   }
   return 0;
+}
+
+/** Whether the log has changed so much that a check is due. */
+function isOutdated(skip: SkipUntil, { storage, commit }: Replica): boolean {
+  const segments = storage.segmentSizes();
+  if (skip.newest !== segments.at(-1)?.firstIndex || bytesOf(segments) >= skip.sizeBytes) return true;
+  return skip.end !== undefined && skip.end !== commit.offset;
 }
 
 /** Whether the active segment has a snapshot before any record. */

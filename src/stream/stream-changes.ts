@@ -122,7 +122,7 @@ export class StreamChanges {
 
   async #onReplica(change: (replica: Replica) => Promise<unknown>): Promise<void> {
     // The group may have become dormant during a long upload.
-    if (this.#log.replica?.status.isOnDemand) await this.#log.replica.wake();
+    if (this.#log.replica?.status.isOnDemand) await this.#log.pinned(this.#log.replica.wake());
     await this.#serialized(async () => this.#log.replica && (await change(this.#log.replica)), false);
   }
 
@@ -153,7 +153,7 @@ export class StreamChanges {
       }
       return change();
     });
-    const last = changed.catch(() => {});
+    const last = this.#log.pinned(changed).catch(() => {});
     this.#last = last;
     try {
       return await changed;

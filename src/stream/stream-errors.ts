@@ -395,3 +395,9 @@ export function nameHasForks(name: string): TailraceError {
   };
   return new TailraceError("stream_exists", words, { stream: name });
 }
+
+/** For work that has outlasted the objects of an idle stream. */
+export function streamDropped(stream: string): TailraceError {
+  const words = { what: `Cannot use stream "${stream}" now`, why: "it has just become idle", todo: "Try again" };
+  return new TailraceError("not_ready", words, { stream, fate: "nothing_written" });
+}

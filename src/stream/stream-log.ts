@@ -3,7 +3,8 @@
  * - A stream is in the catalogue before it has a log. If it has none yet on a standalone node, the first append creates
  *   the log, in the same journal write (frame) as its records. If the disk is too full for that, the stream stays
  *   empty, and the next append tries again.
- * - An idle stream has no timer, no listener and no buffer.
+ * - An idle stream has no timer, no listener and no buffer. Its objects may be dropped (`resident-streams.ts`), so work
+ *   that keeps this object across an `await` must pin it.
  * See also: reads (`local-stream.ts`), appends (`append-records.ts`), trims, settings and fences (`stream-changes.ts`).
  * @module
  */
@@ -45,7 +46,14 @@ import type { Quotas } from "./quotas/quotas.ts";
 import { NotAdmitted, RecordsProposal } from "./records-proposal.ts";
 import type { StreamRenewals } from "./renewals.ts";
 import { StreamRetention } from "./retention.ts";
-import { explainNoSpace, nodeStopping, streamNotFound, streamReplaced, withUnknownOutcome } from "./stream-errors.ts";
+import {
+  explainNoSpace,
+  nodeStopping,
+  streamDropped,
+  streamNotFound,
+  streamReplaced,
+  withUnknownOutcome,
+} from "./stream-errors.ts";
 import { StreamMachine } from "./stream-machine.ts";
 import type { CountedLog, Usage } from "./usage.ts";
 import { Watchers } from "./watchers.ts";
@@ -88,6 +96,11 @@ export interface StreamContext {
   isStopped: boolean;
 }
 
+interface Offsets {
+  readonly logStart: number;
+  readonly highWatermark: number;
+}
+
 const noOffsets = { logStart: 0, highWatermark: 0 };
 
 export class StreamLog implements GroupMachine, CountedLog {
@@ -98,6 +111,12 @@ export class StreamLog implements GroupMachine, CountedLog {
   readonly retention = new StreamRetention(this);
   /** Bytes that the node's usage counts for this stream. */
   countedBytes = 0;
+  /** Set by each use, and cleared by `ResidentStreams`. */
+  wasUsed = true;
+  /** What this node has read from the copies on other nodes. */
+  remote: { readonly seen: Offsets | undefined } | undefined;
+  #pins = 0;
+  #isDropped = false;
   #stored: StoredStream;
   #machine: StreamMachine | undefined;
   #replica: Replica | undefined;
@@ -176,8 +195,56 @@ export class StreamLog implements GroupMachine, CountedLog {
    * The stream's offsets at the time its log was closed on this node. Clients may have seen them, so this node must not
    * report lower ones later.
    */
-  get lastOffsets(): { readonly logStart: number; readonly highWatermark: number } {
+  get lastOffsets(): Offsets {
     return this.#lastOffsets;
+  }
+
+  /** Like `lastOffsets`, but includes the reads at other nodes. */
+  get seenOffsets(): Offsets {
+    return laterOf(this.#lastOffsets, this.remote?.seen ?? noOffsets);
+  }
+
+  /** Raises `lastOffsets`. */
+  saw(offsets: Offsets): void {
+    this.#lastOffsets = laterOf(this.#lastOffsets, offsets);
+  }
+
+  /** Keeps the stream resident until `unpin` is called. */
+  pin(): void {
+    this.#pins += 1;
+  }
+
+  readonly unpin = (): void => {
+    this.#pins -= 1;
+    this.wasUsed = true;
+  };
+
+  /** Keeps the stream resident until `work` has ended. */
+  pinned<T>(work: Promise<T>): Promise<T> {
+    this.pin();
+    work.then(this.unpin, this.unpin);
+    return work;
+  }
+
+  /** Whether the stream must stay resident. */
+  get isInUse(): boolean {
+    if (this.#pins > 0 || !this.watchers.isEmpty || this.#creating !== undefined || this.isSystem) return true;
+    return this.#replica?.isInUse ?? this.context.logs.peek(this.#stored.id)?.corruption !== undefined;
+  }
+
+  get isDropped(): boolean {
+    return this.#isDropped;
+  }
+
+  /** Lets go of the replica. Afterwards, this object rejects every use. */
+  drop(): void {
+    const { usage, logs } = this.context;
+    this.#isDropped = true;
+    this.forgetProducers();
+    this.watchers.detach();
+    this.#replica?.drop();
+    this.#replica = undefined;
+    usage.count(this, logs.peek(this.#stored.id)?.storedBytes ?? 0);
   }
 
   /** How often this process has learned that the stream may have lost committed records. */
@@ -212,10 +279,7 @@ export class StreamLog implements GroupMachine, CountedLog {
 
   /** Whether the stream's lifetime is over. Clients don't find it any more, but it may not be deleted yet. */
   get hasExpired(): boolean {
-    const { lifetime, isRetentionPaused } = this.#stored;
-    // rule pause-covers-lifetime: otherwise an append would delete the stream
-    if (lifetime === undefined || isRetentionPaused) return false;
-    return isOver(lifetime, lifetime.expiresAtMicros > 0 ? this.context.time.now()?.earliestMicros : undefined);
+    return hasExpired(this.#stored, this.context.time);
   }
 
   /** Also true until this node has caught up with the catalogue, which may have a pause. */
@@ -312,6 +376,7 @@ export class StreamLog implements GroupMachine, CountedLog {
   }
 
   recount(): void {
+    if (this.#isDropped) return;
     this.context.usage.count(this, this.#replica?.storage.storedBytes ?? 0);
     this.context.quotas.resized(this.#stored.id);
   }
@@ -324,6 +389,7 @@ export class StreamLog implements GroupMachine, CountedLog {
   ensureReplica(): Replica {
     if (this.isDeleted) throw this.deletedError();
     if (this.#replica !== undefined) return this.#replica;
+    if (this.#isDropped) throw streamDropped(this.name);
     if (this.context.logs.isHere(this.stored.id)) throw new NotLeaderError(this.stored.id, null);
     return this.#create();
   }
@@ -370,7 +436,7 @@ export class StreamLog implements GroupMachine, CountedLog {
     if (this.#replica === undefined || this.#creating !== undefined || this.isDeleted) return;
     const working = work(this.context.logs);
     this.logClosed();
-    await working;
+    await this.pinned(working);
   }
 
   /**
@@ -379,8 +445,7 @@ export class StreamLog implements GroupMachine, CountedLog {
    */
   logClosed(): void {
     if (this.isDeleted) return;
-    const { logStart, highWatermark } = this;
-    this.#lastOffsets = { logStart, highWatermark };
+    this.saw(this);
     this.watchers.detach();
     this.#replica = undefined;
     this.context.replicaLost(this);
@@ -390,9 +455,9 @@ export class StreamLog implements GroupMachine, CountedLog {
   }
 
   /** Called when the stream's entry in the catalogue has changed. */
-  changed(stored: StoredStream): void {
-    const isRecovered = lastRecoveryOf(stored) !== lastRecoveryOf(this.#stored);
-    const hasBranched = stored.branches?.at(-1)?.micros !== this.#stored.branches?.at(-1)?.micros;
+  changed(stored: StoredStream, before = this.#stored): void {
+    const isRecovered = isRecovery(before, stored);
+    const hasBranched = stored.branches?.at(-1)?.micros !== before.branches?.at(-1)?.micros;
     this.#stored = stored;
     if (stored.isDeleting && !this.isDeleted) this.#phase = "deleting";
     if (hasBranched) this.watchers.wake();
@@ -404,6 +469,11 @@ export class StreamLog implements GroupMachine, CountedLog {
   /** Flags the stream as being deleted, or clears the flag after the deletion has failed. */
   markDeleting(isDeleting: boolean): void {
     if (!this.isDeleted) this.#phase = isDeleting ? "deleting" : "normal";
+  }
+
+  /** Called instead of `end` if the stream was deleted after this object had been dropped. */
+  markDeleted(): void {
+    this.#phase = "deleted";
   }
 
   /** Called when the stream was deleted. Wakes its watchers, then removes the log. */
@@ -419,8 +489,12 @@ export class StreamLog implements GroupMachine, CountedLog {
     const list = this.#machine?.facts.archive;
     const released = replica?.isLoaded && list && archive?.release(replica, list);
     if (this.#replica?.storage.mayHaveFiles === false) this.context.usage.count(this, 0);
-    if (this.#replica !== undefined || logs.isHere(this.stored.id)) await logs.remove(this.stored.id);
-    this.context.usage.count(this, 0);
+    try {
+      if (this.#replica !== undefined || logs.isHere(this.stored.id)) await logs.remove(this.stored.id);
+    } finally {
+      // A log that stays counts until `LocalLogs` has removed it.
+      this.context.usage.count(this, logs.peek(this.stored.id)?.storedBytes ?? 0);
+    }
     this.forgetProducers();
     await released;
   }
@@ -451,6 +525,7 @@ export class StreamLog implements GroupMachine, CountedLog {
   checkServed(): void {
     if (this.isDeleted) throw this.deletedError();
     if (this.context.isStopped) throw nodeStopping();
+    if (this.#isDropped) throw streamDropped(this.name);
   }
 
   /** The error for an append that failed with `cause` because the stream was deleted. */
@@ -486,6 +561,25 @@ export class StreamLog implements GroupMachine, CountedLog {
     });
     return replica;
   }
+}
+
+/** See `StreamLog.hasExpired`. */
+export function hasExpired(
+  { lifetime, isRetentionPaused }: Pick<StoredStream, "lifetime" | "isRetentionPaused">,
+  time: StreamContext["time"],
+): boolean {
+  // rule pause-covers-lifetime: otherwise an append would delete the stream
+  if (lifetime === undefined || isRetentionPaused) return false;
+  return isOver(lifetime, lifetime.expiresAtMicros > 0 ? time.now()?.earliestMicros : undefined);
+}
+
+/** Whether a change of an entry has begun a recovery. */
+export function isRecovery(before: StoredStream, after: StoredStream): boolean {
+  return lastRecoveryOf(after) !== lastRecoveryOf(before);
+}
+
+function laterOf(a: Offsets, b: Offsets): Offsets {
+  return { logStart: Math.max(a.logStart, b.logStart), highWatermark: Math.max(a.highWatermark, b.highWatermark) };
 }
 
 /** The number of the latest decision to recover the stream, or 0. The entry that completes one has the next number. */

@@ -43,8 +43,13 @@ export class Usage {
 
   /** Sets the size of a log. */
   count(log: CountedLog, storedBytes: number): void {
-    this.#countedBytes += storedBytes - log.countedBytes;
+    this.add(storedBytes - log.countedBytes);
     log.countedBytes = storedBytes;
+  }
+
+  /** For the logs of streams that are not resident. */
+  add(bytes: number): void {
+    this.#countedBytes += bytes;
     this.#warnIfNearLimit();
   }
 

@@ -26,6 +26,10 @@ export class Watchers {
   #keptBytes = 0;
   #stopListening: (() => void) | undefined;
 
+  get isEmpty(): boolean {
+    return this.#count === 0;
+  }
+
   /** Attaches the local replica, so that its commits wake the listeners. */
   attach(replica: Replica): void {
     this.#replica = replica;

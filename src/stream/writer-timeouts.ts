@@ -10,6 +10,7 @@
 import type { Clock, Timer } from "../host/clock.ts";
 import { TailraceError } from "../model/errors.ts";
 import { closeAbandoned } from "./append-records.ts";
+import { mayHaveWriter } from "./hints.ts";
 import type { StreamLog } from "./stream-log.ts";
 
 const tickMs = 200;
@@ -56,22 +57,35 @@ interface Watch {
   readonly createdAtMs: number | undefined;
 }
 
+export interface WriterTimeoutsOptions {
+  readonly clock: Clock;
+  /** Makes a stream resident, unless it is known to have no writer to time. */
+  readonly logOf: (id: number) => StreamLog | undefined;
+  /** Receives the errors of work that no caller awaits. */
+  readonly failed: (error: unknown) => void;
+  readonly acceptsCalls: () => boolean;
+  readonly backlog: Backlog | undefined;
+}
+
 export class WriterTimeouts {
   readonly #clock: Clock;
+  readonly #logOf: WriterTimeoutsOptions["logOf"];
   readonly #failed: (error: unknown) => void;
   readonly #acceptsCalls: () => boolean;
   readonly #backlog: Backlog | undefined;
   /** Found out at most once in a tick. */
   #behind: { here?: boolean; atPeer?: boolean } = {};
+  /** Each pins its stream. */
   readonly #watches = new Map<StreamLog, Watch>();
-  /** Logs that may be open. After a start these are many, and the last ones are the most likely. */
-  readonly #unloaded: StreamLog[] = [];
+  /** The ids of streams that may be open. After a start these are many, and the last ones are the most likely. */
+  readonly #unloaded: number[] = [];
+  #loadingId: number | undefined;
   #isLoading = false;
   #timer: Timer | undefined;
   #isStopped = false;
 
-  /** @param failed Receives the errors of work that no caller awaits. */
-  constructor(clock: Clock, failed: (error: unknown) => void, acceptsCalls = () => true, backlog?: Backlog) {
+  constructor({ clock, logOf, failed, acceptsCalls, backlog }: WriterTimeoutsOptions) {
+    this.#logOf = logOf;
     this.#backlog = backlog;
     this.#acceptsCalls = acceptsCalls;
     this.#clock = clock;
@@ -81,8 +95,13 @@ export class WriterTimeouts {
   /** Must be called when a stream is added, when it gets a replica, and when its draft is completed. */
   add(log: StreamLog): void {
     if (!isHere(log)) return;
-    if (log.replica?.isLoaded === false) this.#unloaded.push(log);
-    else this.#watch(log, this.#clock.monotonicMs());
+    if (log.replica?.isLoaded !== false) this.#watch(log, this.#clock.monotonicMs());
+    else if (mayHaveWriter(log.replica.storage.hints)) this.addIdle(log.stored.id);
+  }
+
+  /** Like `add`, for a stream that is not resident. */
+  addIdle(id: number): void {
+    if (id !== this.#loadingId) this.#unloaded.push(id);
     this.#schedule();
   }
 
@@ -131,6 +150,8 @@ export class WriterTimeouts {
         createdAtMs,
       };
       this.#watches.set(log, watch);
+      // rule open-stream-stays-resident: otherwise nobody would time its writer
+      log.pin();
       this.#schedule();
     }
     return watch;
@@ -153,18 +174,21 @@ export class WriterTimeouts {
     this.#isLoading = true;
     const endMs = this.#clock.monotonicMs() + loadingMaxMs;
     while (this.#clock.monotonicMs() < endMs && !this.#isStopped) {
-      const log = this.#unloaded.pop();
-      if (log === undefined) break;
-      if (log.createdSettings.writerTimeoutS === 0) continue;
+      this.#loadingId = this.#unloaded.pop();
+      if (this.#loadingId === undefined) break;
+      const log = this.#logOf(this.#loadingId);
+      if (log === undefined) continue;
       await log.ready().catch(this.#failed);
       this.#watch(log);
     }
+    this.#loadingId = undefined;
     this.#isLoading = false;
   }
 
   #tick(log: StreamLog, watch: Watch, elapsedMs: number): void {
     if (log.isDeleted || log.isClosed || !isHere(log)) {
       this.#watches.delete(log);
+      log.unpin();
       return;
     }
     const { replica } = log;

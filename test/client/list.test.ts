@@ -5,13 +5,13 @@ import { after, before, describe, test } from "node:test";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { createConnectTransport } from "@connectrpc/connect-node";
 import { connect, type ListOptions, type PageClient, type StreamList } from "../../src/client/page.ts";
-import { SortedNames } from "../../src/stream/sorted-names.ts";
 import { RecordsSchema } from "../../src/wire/gen/tailrace/v1/record_pb.ts";
 import { StreamOrder } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { ask, Credentials, issuer, type SecuredNode, startSecuredNode } from "../protocols/support/secured-node.ts";
 import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { eventually } from "../support/eventually.ts";
+import { namePagesOf } from "../support/name-pages.ts";
 import { startNode } from "../support/node-process.ts";
 import { needsRelease, thirdReleasedCommit } from "../support/released.ts";
 import { releasedProgram } from "../support/released-program.ts";
@@ -221,7 +221,7 @@ describe("a node with many users", () => {
     const { names } = streams;
     t.after(() => Object.assign(streams, { names }));
     const nameOf = (id: number) => `users/ada/${(id * 7919) % 200_000}`;
-    const many = new SortedNames(Array.from({ length: 200_000 }, (_, id) => ({ name: nameOf(id), id })));
+    const many = namePagesOf(Array.from({ length: 200_000 }, (_, id) => ({ name: nameOf(id), id })));
     let [iterations, isInIteration] = [0, false];
     streams.names = (request) => {
       if (!isInIteration) {
@@ -229,7 +229,7 @@ describe("a node with many users", () => {
         isInIteration = true;
         setImmediate(() => (isInIteration = false));
       }
-      return many.page(request);
+      return many(request);
     };
     const { nextPageToken } = await ada.list("", { order: "newest" });
     assert.equal(nextPageToken, `199900~${nameOf(199_900)}`);

@@ -5,12 +5,12 @@ import { after, before, describe, test } from "node:test";
 import type { JsonObject } from "@bufbuild/protobuf";
 import type { Policy } from "../../src/access/policy.ts";
 import { present } from "../../src/base/assert.ts";
-import { SortedNames } from "../../src/stream/sorted-names.ts";
 import type { Streams } from "../../src/stream/types.ts";
 import { StreamService } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { rest } from "../cluster/support/rest-calls.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { eventually } from "../support/eventually.ts";
+import { namePagesOf } from "../support/name-pages.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
 import { Credentials, RpcCaller, type SecuredNode, startSecuredNode } from "./support/secured-node.ts";
@@ -101,15 +101,13 @@ describe("a standalone node", () => {
 
   /** Makes the node list 100,000 names, more than a catalogue holds. @param onList Called for each part of the scan. */
   function listMany(t: { after(undo: () => void): void }, onList: () => void): void {
-    const names = new SortedNames(
-      Array.from({ length: 100_000 }, (_, id) => ({ name: `orders/eu/${id % 2}/${id}`, id })),
-    );
+    const names = namePagesOf(Array.from({ length: 100_000 }, (_, id) => ({ name: `orders/eu/${id % 2}/${id}`, id })));
     const { streams } = node;
     const original = streams.list;
     const stream = streams.get("z");
     const many: Streams["list"] = (request) => {
       onList();
-      const page = names.page(request);
+      const page = names(request);
       return { ...page, streams: page.streams.map(({ name }) => Object.create(stream, { name: { value: name } })) };
     };
     streams.list = many;

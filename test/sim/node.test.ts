@@ -15,6 +15,12 @@ describe("no record is lost without notice, and the operator gets a clean status
   randomRuns(nodeSimulation, { from: 1, seeds: 12, mustCover: [], longFactor: 20 });
   const mustCover = ["a stream was archived"];
   randomRuns(nodeSimulation, { from: 1, seeds: 3, profile: "archive", mustCover, longFactor: 5 });
+  const ofIdle = [
+    "a stream's objects were dropped",
+    "a table of logs was written",
+    "a page of the catalogue was written",
+  ];
+  randomRuns(nodeSimulation, { from: 1, seeds: 6, profile: "idle", mustCover: ofIdle, longFactor: 20 });
   const ofPulls = ["a record crashed its worker", "a worker without read was rejected"];
   randomRuns(nodeSimulation, { from: 1, seeds: 3, profile: "pulls", mustCover: ofPulls, longFactor: 5 });
 });

@@ -3,6 +3,7 @@ import type { DataFolder } from "../../src/log/state/types.ts";
 import { defaultLimits, type Limits } from "../../src/model/limits.ts";
 import { RecordsWriter } from "../../src/model/records-writer.ts";
 import type { StreamSettings } from "../../src/model/stream-settings.ts";
+import { defaultThresholds, type Thresholds } from "../../src/model/thresholds.ts";
 import type { Replicas } from "../../src/replica/replicas.ts";
 import { StandaloneReplicas } from "../../src/replica/standalone.ts";
 import type { AgreedClock } from "../../src/stream/agreed-clock.ts";
@@ -21,6 +22,7 @@ export interface StreamsTestOptions {
   readonly retentionIntervalMs?: number;
   /** Default: the replicas of a standalone node. */
   readonly logs?: Replicas;
+  readonly thresholds?: Partial<Thresholds>;
   readonly backlog?: Backlog;
   readonly acceptsCalls?: () => boolean;
   readonly useFeature?: UseFeature;
@@ -37,6 +39,7 @@ export async function streamsOf(folder: DataFolder, options: StreamsTestOptions 
     createOnAppend: options.createOnAppend ?? true,
     clock: options.clock ?? systemClock,
     retentionIntervalMs: options.retentionIntervalMs ?? 2 ** 31 - 1,
+    thresholds: options.thresholds && { ...defaultThresholds, ...options.thresholds },
     backlog: options.backlog,
     acceptsCalls: options.acceptsCalls,
     useFeature:

@@ -10,6 +10,7 @@ import type { Replica } from "../../replica/replica.ts";
 import { isExpectedError, isLeadershipError } from "../../replica/replica-errors.ts";
 import { unarchivedBytesOf } from "../../stream/archived-log.ts";
 import type { LocalStream } from "../../stream/local-stream.ts";
+import type { StreamLog } from "../../stream/stream-log.ts";
 import { ArchiveError } from "../archive-error.ts";
 import { ArchivePass } from "./archive-pass.ts";
 import type { ArchiveReader } from "./archive-reader.ts";
@@ -25,6 +26,8 @@ export interface Backlog {
 }
 
 const passesAtOnce = 2;
+/** A stream with work stays resident. Further ones wait for a later round of retention. */
+const backlogMaxStreams = 10_000;
 
 export class Archiver {
   readonly #context: ArchiveContext;
@@ -32,7 +35,7 @@ export class Archiver {
   readonly #queue = new Set<LocalStream>();
   readonly #running = new Set<LocalStream>();
   /** Streams whose last pass found no work. None is due until the commit index moves, or the time has come. */
-  readonly #idle = new WeakMap<LocalStream, { readonly commitIndex: number; readonly untilMicros: number }>();
+  readonly #idle = new WeakMap<StreamLog, { readonly commitIndex: number; readonly untilMicros: number }>();
   /** When each stream with work was first scheduled, the earliest first. */
   readonly #dueSinceMs = new Map<LocalStream, number>();
   /** Streams whose last pass has failed. */
@@ -45,23 +48,35 @@ export class Archiver {
   }
 
   isDue(stream: LocalStream, nowMicros: number | undefined): boolean {
+    return (nowMicros ?? 0) >= this.dueMicros(stream);
+  }
+
+  /** See `StreamArchive`. */
+  dueMicros(stream: LocalStream): number {
+    const replica = this.#archivedReplicaOf(stream);
+    if (replica === undefined) return Number.POSITIVE_INFINITY;
+    const idle = this.#idle.get(stream.log);
+    return idle?.commitIndex === replica.commit.index ? idle.untilMicros : 0;
+  }
+
+  /** Undefined unless the stream has something that is or may be archived. */
+  #archivedReplicaOf(stream: LocalStream): Replica | undefined {
     const replica = usableReplicaOf(stream);
-    if (replica === undefined) return false;
+    if (replica === undefined) return undefined;
     const { archive, settings } = stream.log.machine.facts;
-    if (archive === undefined) {
-      if (!hasLocalRetention(settings)) return false;
-      if (
-        replica.storage.storedBytes < this.#context.sizes.sealedMinBytes &&
-        replica.storage.segmentSizes().length === 1
-      )
-        return false;
-    }
-    const idle = this.#idle.get(stream);
-    return idle?.commitIndex !== replica.commit.index || (nowMicros ?? 0) >= idle.untilMicros;
+    if (archive !== undefined) return replica;
+    if (!hasLocalRetention(settings)) return undefined;
+    const { storage } = replica;
+    const isSmall = storage.storedBytes < this.#context.sizes.sealedMinBytes && storage.segmentSizes().length === 1;
+    return isSmall ? undefined : replica;
   }
 
   schedule(stream: LocalStream): void {
-    if (!this.#dueSinceMs.has(stream)) this.#dueSinceMs.set(stream, this.#context.clock.monotonicMs());
+    if (!this.#dueSinceMs.has(stream)) {
+      if (this.#dueSinceMs.size >= backlogMaxStreams) return;
+      this.#dueSinceMs.set(stream, this.#context.clock.monotonicMs());
+      stream.log.pin();
+    }
     if (!this.#running.has(stream)) this.#queue.add(stream);
     this.#startPasses();
   }
@@ -79,7 +94,7 @@ export class Archiver {
   prune(): void {
     // A pass may fail after its stream was forgotten.
     for (const stream of [...this.#dueSinceMs.keys(), ...this.#failed]) {
-      if (stream.isLedElsewhere || !this.isDue(stream, Number.POSITIVE_INFINITY)) this.#forget(stream);
+      if (stream.isLedElsewhere || this.#archivedReplicaOf(stream) === undefined) this.#forget(stream);
     }
   }
 
@@ -92,7 +107,8 @@ export class Archiver {
       if (this.#running.size >= passesAtOnce || this.#isStopped) return;
       this.#queue.delete(stream);
       this.#running.add(stream);
-      void this.#pass(stream)
+      void stream.log
+        .pinned(this.#pass(stream))
         .catch((error: unknown) => this.#explain(stream, error))
         .then((mayHaveMore) => {
           this.#running.delete(stream);
@@ -110,10 +126,10 @@ export class Archiver {
     const pass = new ArchivePass(this.#context, this.#reader, stream, replica);
     const commitIndex = replica.commit.index;
     if (!(await pass.hasWork())) {
-      this.#idle.set(stream, { commitIndex, untilMicros: pass.untilMicros });
+      this.#idle.set(stream.log, { commitIndex, untilMicros: pass.untilMicros });
       return this.#forget(stream);
     }
-    this.#idle.delete(stream);
+    this.#idle.delete(stream.log);
     if (replica.status.isOnDemand) await replica.wake();
     else replica.requestLeader();
     if (replica.status.leadership.kind !== "here") return this.#forget(stream);
@@ -151,7 +167,7 @@ export class Archiver {
   }
 
   #forget(stream: LocalStream): false {
-    this.#dueSinceMs.delete(stream);
+    if (this.#dueSinceMs.delete(stream)) stream.log.unpin();
     this.#succeeded(stream);
     return false;
   }

@@ -172,6 +172,10 @@ export class NodeArchive implements StreamArchive {
     return this.#streams !== undefined && this.#archiver.isDue(stream, nowMicros);
   }
 
+  dueMicros(stream: LocalStream): number {
+    return this.#archiver.dueMicros(stream);
+  }
+
   schedule(stream: LocalStream): void {
     this.#archiver.schedule(stream);
   }

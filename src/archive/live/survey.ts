@@ -101,7 +101,7 @@ export class Survey {
     for (const folder of folders.filter(({ streamId }) => streamId >= firstId)) {
       const surveyed = await this.#survey(folder, pass).catch((error: unknown) => {
         if (isBug(error) || error instanceof ArchiveError) throw error;
-        const name = this.#streams.byId(folder.streamId)?.name ?? "";
+        const name = this.#streams.catalogue.peek(folder.streamId)?.name ?? "";
         const why = `Cannot compare ${archiveFolder}${folder.streamId}/ with its stream. ${errorMessageOf(error)}`;
         return {
           streamId: folder.streamId,

@@ -13,8 +13,8 @@ import {
 } from "../../raft/group.ts";
 import { durableEndOf } from "../../raft/quorum.ts";
 import { type NodeId, nodeOf, type ReplicaId } from "../../raft/types.ts";
+import type { ReplicaFacts } from "../../replica/idle-replicas.ts";
 import type { RaftDriver } from "../../replica/raft-driver.ts";
-import type { ReplicaFacts } from "../../replica/replica-group.ts";
 
 /** A leadership transfer takes a few round trips. */
 const betweenLeadersMs = 1_000;

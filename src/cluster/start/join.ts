@@ -188,7 +188,7 @@ async function findCluster(
   const { clusterId, firstBatch, voters } = originOf(found);
   if (isIdUnreadable) {
     const members = await readMembers(options.host.disk, options.dataFolder, systemHash);
-    const notes = [...folder.groups()].flatMap((id) => folder.log(id)?.note ?? []);
+    const notes = [...folder.groups()].flatMap((id) => folder.peek(id)?.note ?? []);
     if (members?.clusterId !== clusterId) checkSameCluster(notes, { clusterId, voters });
     await copyMeta(options, { folder, clusterId, membership, net });
   } else await createMeta(folder, firstBatch);

@@ -15,6 +15,7 @@ import type { Exchange } from "../../http/exchange.ts";
 import type { Turns } from "../../http/turns.ts";
 import type { ClusterOptions } from "../../model/cluster-options.ts";
 import type { Limits } from "../../model/limits.ts";
+import type { Thresholds } from "../../model/thresholds.ts";
 import type { ReplicationTraces } from "../../model/trace.ts";
 import type { PeerPortOptions } from "../../peer/peer-port.ts";
 import type { ArchiveView } from "../../routing/archive-view.ts";
@@ -47,6 +48,7 @@ export interface ClusterNodeOptions {
   /** Audits a request to the peer port that was denied because of its sender. */
   readonly denied: PeerPortOptions["denied"];
   readonly limits: Limits;
+  readonly thresholds: Pick<Thresholds, "residentMax">;
   /** Learns the voters' clocks from the cluster. */
   readonly time: AgreedClock;
   readonly loopDelay: LoopDelay;

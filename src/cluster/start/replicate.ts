@@ -100,7 +100,7 @@ export async function startReplication(joined: Joined): Promise<Replicating> {
     clock: options.host.clock,
     hash: systemHash,
     random: options.host.random.fraction,
-    settings: lanSettings,
+    settings: { ...lanSettings, lingeringMaxGroups: options.thresholds.residentMax },
     broken: options.fault.raise,
     traces,
     observers,

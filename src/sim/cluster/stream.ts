@@ -208,6 +208,11 @@ const noLogs: Replicas = {
   isCatalogueCurrent: true,
   groups: () => [],
   prepare: () => Promise.resolve(),
+  follow() {},
+  corruptGroups: () => [],
+  peek: () => undefined,
+  idle: () => undefined,
+  recovered() {},
   isHere: () => true,
   open: () => undefined,
   describeNew: () => {

@@ -15,7 +15,7 @@ import type { World } from "./world.ts";
 
 export interface Workload {
   /** Options that the workload needs on every node. */
-  readonly options?: Partial<NodeOptions>;
+  readonly options?: Partial<NodeOptions> | ((random: SimRandom) => Partial<NodeOptions>);
   /** Runs on the new cluster, before any workload starts. */
   prepare?(app: App): Promise<void>;
   /** Returns its check, which runs when the cluster is whole again, and the ledger has been checked. */

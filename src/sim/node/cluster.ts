@@ -77,9 +77,9 @@ export class Cluster implements Site {
       relocateMaxBytes: random.pick([256, 4096]),
       arenaBytes: 0,
     };
-    const usual = { log, retentionIntervalMs: 2_000, limits: { streamsMax: 200 } };
+    const usual = { retentionIntervalMs: 2_000, limits: { streamsMax: 200 } };
     // An archive changes how replicas find the start of a stream, even if no stream uses it.
-    this.#options = { ...usual, ...(random.chance(0.3) && { archive }), ...options };
+    this.#options = { ...usual, ...(random.chance(0.3) && { archive }), ...options, log: { ...log, ...options.log } };
     const { voters, observers, spares } = shape;
     this.machines = Array.from({ length: voters + observers + spares }, (_, at) => {
       const machine = new Machine(this, String.fromCharCode(97 + at), `127.0.1.${at + 1}`);

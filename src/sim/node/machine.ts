@@ -23,6 +23,11 @@ export const peerPort = 8401;
 const errorLevel = 50;
 const volumeBytes = 1 << 30;
 const pushKey = new TextEncoder().encode(`${"k".repeat(43)}=`);
+/** Events that only a node's metrics show. */
+const countedMetrics = {
+  tailrace_streams_dropped_total: "a stream's objects were dropped",
+  tailrace_catalogue_pages_total: "a page of the catalogue was written",
+};
 
 export interface Site {
   readonly world: World;
@@ -61,6 +66,8 @@ export class Machine {
   readonly #random: SimRandom;
   readonly #processes = new Set<Running>();
   #outages = 0;
+  /** Of the latest process of the node, until `tally`. */
+  #registry: Parameters<NodeHost["registerMetrics"]>[0] | undefined;
 
   constructor(site: Site, name: string, address: string) {
     const { world } = site;
@@ -71,7 +78,12 @@ export class Machine {
     this.#random = world.randomFor(`machine ${name}`);
     const { timeline, tally } = world;
     this.disk = new SimDisk({ timeline, tally, random: world.randomFor(`disk ${name}`), totalBytes: volumeBytes });
-    this.disk.onWrite = (_, parts) => {
+    let lastTable = "";
+    this.disk.onWrite = (path, parts) => {
+      if (path !== lastTable && path.includes("/journal/packed.")) {
+        lastTable = path;
+        world.count("a table of logs was written");
+      }
       for (const part of parts) world.wrote(part);
     };
   }
@@ -158,6 +170,16 @@ export class Machine {
   insertDisk(image = new FolderNode()): void {
     this.disks++;
     this.disk.restoreCopy(image);
+  }
+
+  /** Adds the events of the node's latest process to the run's tally. */
+  async tally(): Promise<void> {
+    const registry = this.#registry;
+    this.#registry = undefined;
+    for (const [name, event] of Object.entries(countedMetrics)) {
+      const [series] = (await registry?.getSingleMetric(name)?.get())?.values ?? [];
+      if (series?.value) this.#site.world.tally.set(event, (this.#site.world.tally.get(event) ?? 0) + series.value);
+    }
   }
 
   /** Runs a command on this machine. Resolves with "killed" if its process ends first. */
@@ -253,7 +275,10 @@ export class Machine {
       memoryLimitBytes: () => 4 * 2 ** 30,
       costlyFileSystem: () => undefined,
       openStore: async () => ({ ...archive.clientOf(process), close() {} }),
-      registerMetrics() {},
+      registerMetrics: (registry) => {
+        void this.tally();
+        this.#registry = registry;
+      },
     };
     return { ...running, host };
   }

@@ -53,7 +53,7 @@ const aimedFaults: readonly FaultKind[] = ["bridge", "bridgeThenOutage"];
 const commonFaults = (Object.keys(faults) as FaultKind[]).filter((kind) => !aimedFaults.includes(kind));
 
 /** The mutants are found by the seeds before these, whose plans should stay as they are. */
-const firstSeeds: Readonly<Record<string, number>> = { pulls: 2_001 };
+const firstSeeds: Readonly<Record<string, number>> = { pulls: 2_001, idle: Number.POSITIVE_INFINITY };
 
 /** A new workload changes only the plans that pick it. */
 export function drawPlan(seed: number, known: readonly string[], nodes?: number): Plan {
@@ -92,7 +92,13 @@ export function drawPlan(seed: number, known: readonly string[], nodes?: number)
   return { shape, hasFewReplicas, workloads, steps, provoked: [first, ...others] };
 }
 
-/** The plan of a profile: one workload, the faults that threaten it, and others that last long enough for an election. */
+/** The plan of the profile `idle`: a random plan, whose nodes get the tiny thresholds of that workload. */
+export function drawIdlePlan(seed: number, known: readonly string[], nodes?: number): Plan {
+  const plan = drawPlan(seed, known, nodes);
+  return { ...plan, workloads: [...plan.workloads, "idle"] };
+}
+
+/** The plan of any other profile: one workload, the faults that threaten it, and others that last long enough for an election. */
 export function drawFaultPlan(seed: number, workload: string, nodes = 3 + (seed % 3)): Plan {
   const plan = drawPlan(seed, [workload], nodes);
   const random = SimRandom.of(seed, 1);

@@ -42,7 +42,9 @@ export async function runPlan(
   world.tell(
     `${size}${hasFewReplicas ? ", few replicas" : ""}; workloads: ${[...workloads.keys()].join(", ") || "none"}`,
   );
-  const options = Object.assign({}, ...[...workloads.values()].map(({ options }) => options));
+  const drawn = ({ options }: Workload) =>
+    typeof options === "function" ? options(world.randomFor("options")) : options;
+  const options = Object.assign({}, ...[...workloads.values()].map(drawn));
   const provoked = kept.includes(provocations) ? plan.provoked : [];
   const { scene, operator, finish } = await openStage(world, { ...plan, provoked }, options);
   const apps = [...workloads].map(([name, workload]) => ({ workload, app: new App(scene, name) }));
@@ -53,6 +55,7 @@ export async function runPlan(
   await finish();
   await Promise.all(checks.map((check) => check?.()));
   await operator.cure();
+  await Promise.all(scene.cluster.machines.map((machine) => machine.tally()));
 }
 
 /** Resolves when a new cluster's status is clean. Directed tests begin here too. */

@@ -15,7 +15,7 @@ import type { Workload } from "./app.ts";
 import { faults } from "./faults.ts";
 import { patchGlobals } from "./globals.ts";
 import { incidents } from "./incidents.ts";
-import { drawFaultPlan, drawPlan } from "./plan.ts";
+import { drawFaultPlan, drawIdlePlan, drawPlan } from "./plan.ts";
 import { provocations, runPlan } from "./run.ts";
 import { World } from "./world.ts";
 
@@ -36,7 +36,9 @@ export const nodeSimulation: Simulation<NodeScript> = {
   profiles: [...workloads.keys()],
   hasNodes: true,
   async run(seed, { nodes, profile, script: given, trace }) {
-    const plan = profile ? drawFaultPlan(seed, profile, nodes) : drawPlan(seed, [...workloads.keys()], nodes);
+    const draw = profile === "idle" ? drawIdlePlan : drawPlan;
+    const plan =
+      profile && profile !== "idle" ? drawFaultPlan(seed, profile, nodes) : draw(seed, [...workloads.keys()], nodes);
     const script = given ?? [...plan.workloads, provocations, ...numbersTo(plan.steps.length)];
     const unknown = script.find((part) => typeof part === "number" && part >= plan.steps.length);
     if (unknown !== undefined) {

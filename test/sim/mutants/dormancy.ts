@@ -6,6 +6,9 @@ const sweep = "src/placement/sweep.test.ts";
 const campaigns = "src/raft/campaign-limit.slow.test.ts";
 const idleLogs = "src/routing/idle-logs.test.ts";
 const streams = "src/stream/dormant-streams.test.ts";
+const residents = "src/stream/resident-streams.test.ts";
+const views = "src/routing/remote-view.test.ts";
+const idle = "src/replica/idle-replicas.test.ts";
 
 /** Mutants of dormant groups. Each breaks one rule. */
 export const dormancy: Mutants = {
@@ -15,7 +18,7 @@ export const dormancy: Mutants = {
     {
       broken: "groups are dormant before the gate is set",
       rule: "dormancy-follows-the-gate",
-      instead: "this.#options.logs.allowDormancy?.();",
+      instead: "logs.allowDormancy?.();",
       fails: `${streams} > streams are dormant only`,
     },
     {
@@ -23,6 +26,87 @@ export const dormancy: Mutants = {
       rule: "retention-wakes-when-due",
       instead: "",
       fails: `${streams} > retention wakes`,
+    },
+
+    // Streams without objects.
+    {
+      broken: "a dropped replica forgets that it has changed",
+      rule: "idle-replica-keeps-last-change",
+      instead: "lastChange: 0,",
+      fails: `${idle} > a comparison covers`,
+    },
+    {
+      broken: "a dropped sole voter forgets that its disk is outdated",
+      rule: "idle-replica-keeps-later-voters",
+      instead: "laterVoters: undefined,",
+      fails: `${idle} > an outdated sole voter`,
+    },
+    {
+      broken: "a replica that was idle at the start skips the guard",
+      rule: "idle-replica-meets-guard",
+      instead: "",
+      fails: `${idle} > the guard holds`,
+    },
+    {
+      broken: "a recovery doesn't suspend an idle observer",
+      rule: "recovery-suspends-idle-observer",
+      instead: "",
+      fails: `${idle} > a recovery suspends`,
+    },
+    {
+      broken: "a suspended observer is served again after a drop",
+      rule: "idle-observer-stays-suspended",
+      instead: "",
+      fails: `${idle} > a recovery suspends`,
+    },
+    {
+      broken: "a dropped stream forgets the end that its readers have seen",
+      rule: "seen-offsets-outlive-objects",
+      instead: "",
+      fails: `${residents} > the end that readers have seen`,
+    },
+    {
+      broken: "a recovery keeps the end that an idle stream's readers have seen",
+      rule: "idle-recovery-voids-seen-end",
+      instead: "",
+      fails: `${residents} > the end that readers have seen`,
+    },
+    {
+      broken: "a caller's dropped stream gets objects of its own",
+      rule: "dropped-stream-has-one-successor",
+      instead:
+        "const resident = new LocalStream(new (this.#log.constructor as typeof StreamLog)(this.#log.stored, undefined, this.#log.context)); resident.log.open();",
+      fails: `${residents} > a caller may keep`,
+    },
+    {
+      broken: "an idle stream's retention never comes due",
+      rule: "idle-retention-comes-due",
+      instead: "if (isCounted) return false;",
+      fails: `${residents} > retention opens`,
+    },
+    {
+      broken: "the writer of a stream that is idle at the start is never timed",
+      rule: "idle-writer-is-timed",
+      instead: "",
+      fails: `${residents} > an open stream is abandoned`,
+    },
+    {
+      broken: "a stream with a writer is dropped",
+      rule: "open-stream-stays-resident",
+      instead: "",
+      fails: `${residents} > an open stream is abandoned`,
+    },
+    {
+      broken: "hints are saved for a log with uncommitted batches",
+      rule: "hints-need-a-committed-log",
+      instead: "",
+      fails: `${idle} > a log with uncommitted`,
+    },
+    {
+      broken: "a stream is dropped during a read at another node",
+      rule: "remote-read-pins-stream",
+      instead: "const response = await responding;",
+      fails: `${views} > a read at another node`,
     },
 
     // Sleep.

@@ -21,10 +21,9 @@ import type { OpenStore } from "../../../archive/store.ts";
 import { present } from "../../../base/assert.ts";
 import type { Fault } from "../../../base/fault.ts";
 import { shared } from "../../../base/shared-run.ts";
-import { settlesWithin } from "../../../base/sleep.ts";
+import { settlesWithin, sleep } from "../../../base/sleep.ts";
 import { hex } from "../../../base/units.ts";
 import type { Host } from "../../../host/host.ts";
-import { keptBytesOf } from "../../../model/archive-list.ts";
 import { isBucket } from "../../../model/archive-location.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import type { Notice } from "../../../model/notice.ts";
@@ -91,6 +90,8 @@ const failures = {
 const nothingChecked: CheckedObjects = { objects: 0, bytes: 0, faults: [], nextIndex: undefined };
 
 const loadingMaxMs = 1_000;
+/** Streams that are visited without a pause. */
+const sliceStreams = 10_000;
 const obstacleMaxAgeMs = 5_000;
 const readErrorMaxAgeMs = 300_000;
 /** An adoption reads the owner object, then writes it. */
@@ -151,9 +152,11 @@ export class ServedArchive implements ArchiveView {
   /** Of the streams whose state is loaded. After a start, retention loads them all by and by. */
   get archivedBytes(): number {
     let bytes = 0;
-    for (const { isLoaded, log } of this.#countedStreams()) {
-      const list = isLoaded ? log.machine.facts.archive : undefined;
-      if (list !== undefined) bytes += keptBytesOf(list);
+    if (!this.#isInUse) return bytes;
+    const { residents, catalogue } = this.#streams;
+    for (const id of residents.mayBeArchived()) {
+      const kept = residents.archivedBytesOf(id) ?? 0;
+      if (kept > 0 && this.#isCountedHere(catalogue.nodesOf(id))) bytes += kept;
     }
     return bytes;
   }
@@ -239,6 +242,11 @@ export class ServedArchive implements ArchiveView {
   async check(streamId: number, startIndex: number): Promise<CheckArchiveResponse> {
     const stream = this.#streams.byId(streamId);
     if (stream === undefined) throw notReady("Cannot check the archive", "the stream is being deleted");
+    return await stream.log.pinned(this.#check(stream, startIndex));
+  }
+
+  async #check(stream: LocalStream, startIndex: number): Promise<CheckArchiveResponse> {
+    const streamId = stream.id;
     await stream.confirm();
     const list = stream.log.machine.facts.archive;
     const what = `Cannot check the archive of stream "${stream.name}"`;
@@ -299,22 +307,22 @@ export class ServedArchive implements ArchiveView {
     return this.#streams.catalogue.facts.archiveId !== undefined;
   }
 
-  /** The streams whose preferred leader is this node. So each stream counts on one node. */
-  *#countedStreams(): Generator<LocalStream> {
+  /** Whether this node is the preferred leader of a placement. So each stream counts on one node. */
+  #isCountedHere(nodes: readonly string[]): boolean {
     const { isInCluster, status } = this.#options;
-    if (!this.#isInUse) return;
-    for (const { id, nodes } of this.#streams.catalogue.streams()) {
-      if (isInCluster && nodes.length > 0 && nodes[0] !== status.nodeId) continue;
-      const stream = this.#streams.byId(id);
-      if (stream?.log.replica !== undefined) yield stream;
-    }
+    return !isInCluster || nodes.length === 0 || nodes[0] === status.nodeId;
   }
 
   /** Resolves with whether `archivedBytes` is complete. */
   async #loadStreams(): Promise<boolean> {
+    const streams = this.#streams;
     const endMs = this.#clock.monotonicMs() + loadingMaxMs;
-    for (const stream of this.#countedStreams()) {
-      if (stream.isLoaded) continue;
+    let visited = 0;
+    for (const { id, nodes } of this.#isInUse ? streams.catalogue.scan() : []) {
+      if (++visited % sliceStreams === 0) await sleep(this.#clock, 0);
+      if (!this.#isCountedHere(nodes) || streams.residents.archivedBytesOf(id) !== undefined) continue;
+      const stream = streams.peek(id) && streams.byId(id);
+      if (stream === undefined) continue;
       const leftMs = endMs - this.#clock.monotonicMs();
       if (leftMs <= 0 || !(await settlesWithin(this.#clock, stream.ready(), leftMs))) return false;
     }

@@ -13,7 +13,15 @@ import type { StreamCapacity } from "../../../stream/capacity.ts";
 export interface LogSources {
   readonly folder: { readonly metrics: LogMetrics; readonly journalCorruption: string | undefined };
   readonly scrubber: { readonly metrics: ScrubMetrics };
-  readonly streams: { readonly count: number; readonly storedBytes: number };
+  readonly streams: {
+    readonly count: number;
+    readonly storedBytes: number;
+    readonly residents: {
+      readonly size: number;
+      readonly counts: { readonly opened: number; readonly dropped: number };
+    };
+    readonly catalogue: { readonly pageCounts: { readonly written: number } };
+  };
   readonly limits: Pick<Limits, "storedMaxBytes" | "appendQueueMaxBytes">;
   readonly capacity: Pick<StreamCapacity, "limit">;
   readonly syncSeconds: Distribution;
@@ -82,6 +90,24 @@ export function registerLogMetrics(registry: Registry, sources: LogSources): voi
   gauge("tailrace_disk_reserve_bytes", "The limit free_space_reserve", () => log().reserveBytes);
   gauge("tailrace_disk_size_bytes", "Size of the volume of the data folder", () => log().volumeBytes);
   gauge("tailrace_streams", "Streams on this node", () => streams.count);
+  const { residents, catalogue } = streams;
+  gauge(
+    "tailrace_streams_resident",
+    "Streams that are in use or were used lately, and take about 6 KB of memory each",
+    () => residents.size,
+  );
+  counter("tailrace_streams_opened_total", "Times that a stream became resident", () => residents.counts.opened);
+  counter(
+    "tailrace_streams_dropped_total",
+    "Times that an idle stream stopped being resident",
+    () => residents.counts.dropped,
+  );
+  counter("tailrace_log_packings_total", "Times that the table of idle logs was written", () => log().packings);
+  counter(
+    "tailrace_catalogue_pages_total",
+    "Pages of the catalogue that this node has written as its leader",
+    () => catalogue.pageCounts.written,
+  );
   gauge("tailrace_streams_max", "The limit streams_max", () => sources.capacity.limit().streamsMax);
   gauge("tailrace_stored_bytes", "Stored bytes of all streams", () => streams.storedBytes);
   const maxHelp = "The limit stored_max_bytes, above which appends are rejected, or 0 if there is no limit";

@@ -52,9 +52,9 @@ type Verdict =
 const fits: Verdict = { kind: "fits" };
 const needsPoll: Verdict = { kind: "needs_poll" };
 const pollEveryMs = 1_000;
-/** A ranking visits every stream. Among more streams than this, it is reused for a while. */
-const freshRankingStreamsMax = 200_000;
-const rankingReuseMs = 60_000;
+/** A ranking visits every stream. Among many, it is reused for so long that it takes at most about 5 % of a core. */
+const rankingReuseMsPerStream = 0.2;
+const freshRankingStreamsMax = 20_000;
 
 export class Quotas {
   readonly #options: QuotasOptions;
@@ -134,7 +134,8 @@ export class Quotas {
   /** The prefixes with the most bytes, and the number of all that have streams. @param quota Default: all. */
   async largest(count: number, quota?: string): Promise<{ usage: QuotaUsage[]; total: number }> {
     const nowMs = this.#options.clock.monotonicMs();
-    const reuseMs = this.#options.catalogue().size > freshRankingStreamsMax ? rankingReuseMs : 0;
+    const { size } = this.#options.catalogue();
+    const reuseMs = size > freshRankingStreamsMax ? size * rankingReuseMsPerStream : 0;
     if (this.#ranking === undefined || nowMs >= this.#ranking.atMs + reuseMs)
       this.#ranking = { atMs: nowMs, ranks: this.#rank() };
     const ranks = await this.#ranking.ranks;

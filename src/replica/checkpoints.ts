@@ -25,7 +25,10 @@ const retainedSegmentMinAgeS = 60;
  * only when its newest record has expired, so a segment that stayed active longer would keep its first records too
  * long.
  */
-export function segmentLimitsOf(settings: VersionedSettings, machine?: GroupMachine): SegmentLimits {
+export function segmentLimitsOf(
+  settings: VersionedSettings,
+  machine?: Pick<GroupMachine, "keepsSegments">,
+): SegmentLimits {
   const { segmentMaxBytes, segmentMaxAgeS, retentionAgeS, retentionBytes } = settings;
   const keptS = retentionAgeS === 0 ? segmentMaxAgeS : Math.max(retentionAgeS, retainedSegmentMinAgeS);
   const limits = { maxBytes: segmentMaxBytes, maxAgeMicros: Math.min(segmentMaxAgeS, keptS) * 1e6 };

@@ -324,7 +324,7 @@ export const log: Mutants = {
     {
       broken: "a snapshot lacks groups that were never flushed",
       rule: "snapshot-has-unflushed-groups",
-      instead: "if (!isFlushed(state)) continue;",
+      instead: "if (!groupStateOf(state).hasFiles) continue;",
       fails: "test/sim/executions-ring.quick.test.ts > a group that was created and never flushed survives",
       runs: { seeds: 1000 },
     },

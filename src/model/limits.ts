@@ -86,7 +86,7 @@ export const defaultLimits: Limits = {
   tailMaxStreams: 100,
   tailHeartbeatMs: 5_000,
   requestMaxBytes: (8 << 20) + (64 << 10),
-  streamsMax: 10_000,
+  streamsMax: 1_000_000,
   streamCreationsMaxPerS: 100,
   overloadDelayMs: 40,
   clientConnectionsMax: 5_000,

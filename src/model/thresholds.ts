@@ -29,3 +29,6 @@ export const defaultThresholds: Thresholds = {
   pushPairsMax: 200_000,
   metaSegmentBytes: 4 << 20,
 };
+
+/** The defaults of these `LogSettings`. */
+export const defaultLogThresholds = { packAtLogs: Number.POSITIVE_INFINITY, unusedLogsMax: 1_024 };

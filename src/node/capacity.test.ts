@@ -10,11 +10,13 @@ import { nodeDisk } from "../host/node-disk.ts";
 import { systemRandom } from "../host/random.ts";
 import { openDataFolder } from "../log/data-folder.ts";
 import type { DataFolder } from "../log/state/types.ts";
+import { defaultLimits } from "../model/limits.ts";
 import { memoryBudgets, rowsBytes, streamsInMemory } from "../model/memory-budgets.ts";
 import { checkJournalFits, lackOfInodes, lackOfMemory, type WantedCapacity } from "./capacity.ts";
 import { createNode } from "./create-node.ts";
 import { servingHealth } from "./health.ts";
 import type { NodeOptions } from "./options.ts";
+import { budgetShrinker } from "./shrink-budgets.ts";
 import { checkedSettings } from "./start-checks.ts";
 
 const root = fs.mkdtempSync(path.join(os.tmpdir(), "tailrace-capacity-"));
@@ -77,6 +79,26 @@ test("the budgets shrink as the rows grow, so that both fit into the memory", ()
     assert.deepEqual(memoryBudgets(bytes, wanted(2_000_000)), memoryBudgets(bytes, wanted(10_000)));
     assert.equal(lackOfMemory(memoryBudgets(bytes, streams), streams, bytes), undefined);
   }
+});
+
+test("a running node shrinks the budgets that are not set, in steps", () => {
+  const options = { dataFolder: root, limits: { answersMaxBytes: 40 * mebibyte } };
+  const capacity = { memoryBytes: 1 << 30, rows: { count: 0, catalogueBytes: 0 } };
+  const shrunk: number[][] = [];
+  const changed = budgetShrinker(
+    { options, limits: defaultLimits, capacity },
+    {
+      shrink: (budgets) => shrunk.push([budgets.requestBodiesMaxBytes / mebibyte, budgets.answersMaxBytes / mebibyte]),
+    },
+  );
+  for (const count of [10_000, 505_000, 505_001, 1_000_000, 20_000]) {
+    capacity.rows.count = count;
+    changed();
+  }
+  assert.deepEqual(shrunk, [
+    [88, 40],
+    [49, 40],
+  ]);
 });
 
 test("a lack of inodes is reported with the need, and only for a raised limit", () => {

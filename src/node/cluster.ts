@@ -16,7 +16,6 @@ import type { DataFolder } from "../log/state/types.ts";
 import { readCopyRecord } from "../membership/bootstrap-file.ts";
 import { outdatedError } from "../membership/outdated-folder.ts";
 import { DataFolderError } from "../model/disk-errors.ts";
-import { rowsBytes } from "../model/memory-budgets.ts";
 import { NotLeaderError } from "../replica/replica-errors.ts";
 import { StandaloneReplicas } from "../replica/standalone.ts";
 import { Features } from "../routing/first-use.ts";
@@ -27,8 +26,8 @@ import { currentLevel, type UseFeature } from "../wire/features.ts";
 import type { NodeContext } from "./context.ts";
 import { whyNotStandalone } from "./health.ts";
 import { warnOfUsage } from "./log-texts.ts";
-import { type Ports, requestBodiesMaxBytes } from "./ports.ts";
-import { budgetsOf } from "./start-checks.ts";
+import type { Ports } from "./ports.ts";
+import { budgetShrinker } from "./shrink-budgets.ts";
 import { lastAppendMicros, type Storage } from "./storage.ts";
 
 /** The streams as the local disk has them. In a cluster, they may be outdated. */
@@ -80,7 +79,9 @@ export async function openCatalogue(context: NodeContext, ports: Ports, { folder
   disposal.defer("streams", () => streams.stop());
   status.reach({ kind: "catalogue", folder, streams });
   keepHeapDense(streams);
-  shrinkBudgets(context, ports, streams);
+  const shrinkBudgets = budgetShrinker(context, ports.api);
+  shrinkBudgets();
+  streams.onChange(shrinkBudgets);
   return { streams, replicating };
 }
 
@@ -126,26 +127,6 @@ async function join(peers: Listening, folder: DataFolder, { policy, openCalls }:
   const joined = await joinCluster(peers, folder);
   openCalls.renewals.askOthers = (names) => joined.others.latestCallers(names);
   return await startReplication(joined);
-}
-
-/** The budgets shrink after this many more streams, whose rows take about 3 MB. */
-const streamsPerShrink = 5_000;
-
-/** Takes the memory of the streams' rows from the budgets for callers. The caches keep their sizes. */
-function shrinkBudgets(
-  { options, limits, capacity, thresholds }: NodeContext,
-  { api }: Ports,
-  streams: LocalStreams,
-): void {
-  let dueAt = thresholds.formerStreamsMax + streamsPerShrink;
-  const shrink = () => {
-    if (streams.count < dueAt) return;
-    dueAt = streams.count + streamsPerShrink;
-    const budgets = budgetsOf(options, capacity.memoryBytes, rowsBytes(capacity.rows));
-    api.shrink({ ...budgets, requestBodiesMaxBytes: requestBodiesMaxBytes(options, { ...limits, ...budgets }) });
-  };
-  shrink();
-  streams.onChange(shrink);
 }
 
 /** A garbage collection is requested after this many more streams. Creating them leaves a few megabytes of garbage. */

@@ -89,7 +89,7 @@ function watchLoad({ host, logger, status, disposal }: Given, { limits }: Checke
     memoryBytes: host.memoryLimitBytes(),
     nodeId: () => status.nodeId,
     rows: () => ({ count: status.streams?.count ?? 0, catalogueBytes: status.streams?.catalogue.memoryBytes ?? 0 }),
-    availableInodes: () => undefined,
+    availableInodes: () => status.folder?.availableInodes,
     clock: host.clock,
   });
   disposal.defer("background", () => capacity.stop());

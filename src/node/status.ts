@@ -82,6 +82,11 @@ export class NodeStatus {
     return this.#stage.kind === "ports" ? "" : this.#stage.folder.nodeId;
   }
 
+  /** Undefined until it is open. */
+  get folder(): DataFolder | undefined {
+    return "folder" in this.#stage ? this.#stage.folder : undefined;
+  }
+
   /** Undefined until the catalogue is open. */
   get streams(): LocalStreams | undefined {
     return "streams" in this.#stage ? this.#stage.streams : undefined;

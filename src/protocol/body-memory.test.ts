@@ -33,6 +33,12 @@ test("one client gets three quarters, and its small bodies still pass", () => {
   assert.deepEqual([upload(["greedy"], 1_000).length, countOpen(large)], [1, 12]);
 });
 
+test("a budget that has shrunk accepts fewer bodies", () => {
+  const { memory, upload } = newMemory();
+  memory.shrink(32 * mebibyte);
+  assert.equal(upload(users).length, 7);
+});
+
 test("a client that holds more gives way until both have about the same", () => {
   const { upload } = newMemory();
   const both = ["first", "second"].map((client) => upload(Array(100).fill(client)));

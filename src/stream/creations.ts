@@ -75,11 +75,6 @@ export class Creations {
     if (this.#streams.count() + this.#running.size >= streamsMax) {
       throw limitExceeded(what, { name: limitName("streamsMax"), value: streamsMax }, hint, facts);
     }
-    const pendingBytes = this.#running.size * (name.length + usualEntryBytes);
-    if (this.#meta.catalogue.streamBytes + pendingBytes >= catalogueMaxBytes) {
-      const todo = "Delete streams that you don't need. More streams fit if stream names and node ids are shorter";
-      throw limitExceeded(what, { name: "catalogue_max_bytes", value: catalogueMaxBytes }, todo, facts);
-    }
     this.#context.usage.check(0, "create", name);
     this.#context.quotas.checkCreation(name, (prefix) => this.#othersUnder(prefix, name));
     if (requester !== undefined) {
@@ -114,20 +109,22 @@ export class Creations {
     return new Set(names.filter((name) => name.startsWith(prefix) && name !== own && !this.#streams.named(name))).size;
   }
 
-  /** The features whose first use is the creation of one more stream. */
+  /** The features whose first use is the creation of one more stream: the releases without them would reject it. */
   #gatesOf(name: string): { feature: GatedFeature; action: string }[] {
     const { fewStreamsMax, formerStreamsMax } = this.#streams.thresholds;
+    const { catalogue } = this.#meta;
     const count = this.#streams.count() + this.#running.size;
+    const bytes = catalogue.streamBytes + this.#running.size * (name.length + usualEntryBytes);
+    const beyond = (streamsMax: number) => count >= streamsMax && `make more than ${streamsMax} streams`;
+    const beyondBytes = bytes >= catalogueMaxBytes && `make the list of streams larger than ${catalogueMaxBytes} bytes`;
+    const packs = beyond(formerStreamsMax) || beyondBytes;
     const gates = [
-      { feature: "many_streams", streamsMax: Math.min(fewStreamsMax, formerStreamsMax) },
-      { feature: "packed_streams", streamsMax: formerStreamsMax },
+      { feature: "many_streams", effect: beyond(fewStreamsMax) || packs },
+      { feature: "packed_streams", effect: packs },
     ] as const;
     return gates
-      .filter(({ feature, streamsMax }) => count >= streamsMax && !this.#meta.catalogue.uses(feature))
-      .map(({ feature, streamsMax }) => ({
-        feature,
-        action: `${cannotCreate(name)}, which would make more than ${streamsMax} streams`,
-      }));
+      .filter(({ feature, effect }) => effect && !catalogue.uses(feature))
+      .map(({ feature, effect }) => ({ feature, action: `${cannotCreate(name)}, which would ${effect}` }));
   }
 
   async #create(name: string, settings: StreamSettings, origin: Origin): Promise<LocalStream> {

@@ -18,6 +18,7 @@ import { DataFolderError, NoSpaceError } from "../model/disk-errors.ts";
 import { limitExceeded } from "../model/errors.ts";
 import { defaultLimits } from "../model/limits.ts";
 import { streamNameMaxBytes } from "../model/stream-name.ts";
+import { defaultThresholds } from "../model/thresholds.ts";
 import { NotLeaderError } from "../replica/replica-errors.ts";
 import type { Replicas } from "../replica/replicas.ts";
 import { StandaloneReplicas } from "../replica/standalone.ts";
@@ -464,7 +465,7 @@ describe("setPolicy()", () => {
     const nodes = ["0123456789abcdef", "123456789abcdef0", "23456789abcdef01"];
     const common = { settings: { version: 1, ...builtInSettings }, ...emptyState, termStarts: [] };
     const voters = nodes.map((nodeId) => ({ nodeId, diskId, generation: 1 }));
-    const streams = Array.from({ length: defaultLimits.streamsMax }, (_, at) => {
+    const streams = Array.from({ length: defaultThresholds.formerStreamsMax }, (_, at) => {
       const name = String(at).padStart(streamNameMaxBytes, "-");
       const state = encodeCheckpoint({ ...common, name, voters });
       const checkpoint = new Uint8Array(checkpointPrefixBytes + state.length);
@@ -487,7 +488,7 @@ describe("setPolicy()", () => {
     assert.equal(standalone.streamBytes, streamBytes);
   });
 
-  test("rejects the creation of a stream if the catalogue is nearly too large for a checkpoint", async () => {
+  test("a creation needs packed_streams if the catalogue is nearly too large for a checkpoint", async () => {
     const folder = new MemoryFolder();
     const logs = new StandaloneReplicas(folder, defaultLimits);
     const common = { settings: { version: 1, ...builtInSettings }, ...emptyState };
@@ -499,12 +500,12 @@ describe("setPolicy()", () => {
     const catalogue = { clusterId: new Uint8Array(16), streams, chosen: noneChosen };
     const { creation } = logs.describeNew({ ...common, name: "_meta", catalogue }, 0);
     await logs.create({ group: 0, creation, appendTimeMicros: 1 }, idleMachine).made;
-    const full = await streamsOf(folder.reopen());
-    const facts = {
-      limit: { name: "catalogue_max_bytes", value: catalogueMaxBytes },
-      fate: "nothing_written",
-    } as const;
-    await assertRejectsWith(full.create("a", {}), { reason: "limit", facts });
+    const useFeature = async (feature: string, action: string) => {
+      if (feature === "packed_streams") throw new Error(action);
+    };
+    const full = await streamsOf(folder.reopen(), { useFeature });
+    const message = 'Cannot create stream "a", which would make the list of streams larger than 7700000 bytes';
+    await assert.rejects(full.create("a", {}), { message });
     for (const name of ["s0", "s1"]) await full.delete(name);
     await full.create("a", {});
     full.stop();

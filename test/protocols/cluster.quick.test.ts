@@ -45,7 +45,7 @@ const statusJson: JsonObject = {
     ...{ id: "00ff", leader: "b", term: "4", voters: ["a", "c"], votersWanted: 3, streams: "20", leaderless: "2" },
     leaderlessStreams: [{ name: "lost", voters: ["b", "c"], replacedVoters: ["c"] }],
     underReplicated: "3",
-    streamsMax: "10000",
+    streamsMax: "1000000",
     underReplicatedStreams: ["thin"],
   },
   servers: [
@@ -335,7 +335,7 @@ describe("a standalone node", () => {
           voters: ["n1"],
           votersWanted: 1,
           streams: "3",
-          streamsMax: "10000",
+          streamsMax: "1000000",
           downgrade: { version: "0.1.0" },
         },
         servers: [

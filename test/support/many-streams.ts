@@ -1,8 +1,14 @@
+import * as fs from "node:fs";
+import * as path from "node:path";
 import { encodeMetaChange } from "../../src/catalogue/change.ts";
 import type { LocalStreams } from "../../src/stream/local-streams.ts";
 import { rawRequest } from "../protocols/support/raw-call.ts";
 import type { ClusterNode } from "./cluster-node.ts";
+import { runtimeCommand } from "./runtime.ts";
 import { until } from "./until.ts";
+
+/** A command line whose former limit is 10 streams. */
+export const tinyThresholdsProgram = runtimeCommand("./tiny-thresholds", import.meta.url);
 
 interface Servers {
   readonly cluster?: { readonly id: string; readonly downgrade?: { readonly blockedBy?: readonly string[] } };
@@ -59,6 +65,11 @@ export async function replacementOf(wiped: ClusterNode, nodes: readonly ClusterN
   for (const node of nodes)
     queued += await sum(node, /^tailrace_(groups_queued|streams_under_replicated) (?<value>\d+)$/gm);
   return { voting, queued };
+}
+
+/** Whether a data folder has packed logs. */
+export function hasTable(data: string): boolean {
+  return fs.readdirSync(path.join(data, "journal")).some((name) => name.startsWith("packed."));
 }
 
 async function post(url: string, rpc: string, message: object): Promise<string> {

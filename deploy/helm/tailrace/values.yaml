@@ -78,6 +78,7 @@ storage:
   # By default, the default class of the Kubernetes cluster. The class can't change after the installation; docs/reference/kubernetes.md
   # says how to enlarge volumes.
   className: ""
+  # With ext4, 10Gi have inodes for 200,000 streams, and 50Gi for a million.
   size: 10Gi
 
 resources:

@@ -365,7 +365,7 @@ const entries = {
     requestMaxBytes: { help: "maximum size of a request body, before and after decompression" },
     streamsMax: {
       help: "maximum number of streams; memory and inodes may allow fewer",
-      docs: "maximum number of streams. [Memory and inodes](production.md#more-than-10000-streams) may allow fewer",
+      docs: "maximum number of streams. [Memory and inodes](production.md#streams) may allow fewer",
     },
     streamCreationsMaxPerS: { help: "maximum streams that one client creates per second" },
     overloadDelayMs: {

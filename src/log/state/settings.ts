@@ -4,6 +4,7 @@
  */
 
 import { defaultJournalFileBytes, defaultJournalFiles, journalMaxBytes } from "../../model/journal-size.ts";
+import { defaultLogThresholds } from "../../model/thresholds.ts";
 
 /** Sizes in bytes, times in milliseconds. */
 export interface LogSettings {
@@ -93,8 +94,8 @@ export function logSettings(options: LogOptions = {}): LogSettings {
     segmentHandles: options.segmentHandles ?? 1024,
     activeLogsMax: options.activeLogsMax ?? 10_240,
     snapshotMaxBytes: options.snapshotMaxBytes ?? Math.floor(journalFileBytes / 4),
-    packAtLogs: options.packAtLogs ?? Number.POSITIVE_INFINITY,
-    unusedLogsMax: options.unusedLogsMax ?? 1024,
+    packAtLogs: options.packAtLogs ?? defaultLogThresholds.packAtLogs,
+    unusedLogsMax: options.unusedLogsMax ?? defaultLogThresholds.unusedLogsMax,
     indexMemoryBytes: options.indexMemoryBytes ?? 64 * mebibyte,
     appendQueueMaxBytes: options.appendQueueMaxBytes ?? 256 * mebibyte,
     freeSpaceReserve: options.freeSpaceReserve ?? 0.01,

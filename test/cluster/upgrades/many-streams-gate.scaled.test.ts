@@ -31,26 +31,30 @@ async function rpc(url: string, name: string, message: object) {
   return { status: response.status, ...JSON.parse(await response.text()) };
 }
 
-test("the release starts with 10,000 streams, but never after stream 10,001", { timeout, ...released }, async () => {
-  const [program, data] = [releasedProgram(secondReleasedCommit), path.join(folder, "standalone")];
-  const opened = await openFolder(data, undefined, undefined, { journalFileBytes: 64 << 20 });
-  const streams = await streamsOf(opened);
-  await createStreams(streams, fewStreamsMax);
-  streams.stop();
-  await opened.close();
-  const run = async (node: NodeProcess, ...calls: readonly (readonly [string, string])[]) => {
-    try {
-      for (const [method, name] of calls) assert.equal((await rpc(node.url, method, { name })).status, 200);
-    } finally {
-      await node.end("SIGTERM");
-    }
-  };
+longTest(
+  "the release starts with 10,000 streams, but never after stream 10,001",
+  { timeout, ...released },
+  async () => {
+    const [program, data] = [releasedProgram(secondReleasedCommit), path.join(folder, "standalone")];
+    const opened = await openFolder(data, undefined, undefined, { journalFileBytes: 64 << 20 });
+    const streams = await streamsOf(opened);
+    await createStreams(streams, fewStreamsMax);
+    streams.stop();
+    await opened.close();
+    const run = async (node: NodeProcess, ...calls: readonly (readonly [string, string])[]) => {
+      try {
+        for (const [method, name] of calls) assert.equal((await rpc(node.url, method, { name })).status, 200);
+      } finally {
+        await node.end("SIGTERM");
+      }
+    };
 
-  await run(await startNode({ data, program }), ["GetStream", "s9999"]);
-  const raised = await startNode({ data, args: ["--streams-max", "10001"] });
-  await run(raised, ["CreateStream", "one-more"], ["DeleteStream", "one-more"]);
-  await assert.rejects(startNode({ data, program }), /Cannot read the catalogue of streams in _meta/);
-});
+    await run(await startNode({ data, program }), ["GetStream", "s9999"]);
+    const raised = await startNode({ data, args: ["--streams-max", "10001"] });
+    await run(raised, ["CreateStream", "one-more"], ["DeleteStream", "one-more"]);
+    await assert.rejects(startNode({ data, program }), /Cannot read the catalogue of streams in _meta/);
+  },
+);
 
 test("streams become dormant only after the upgrade and the gate, and then get the replicas of a new factor", {
   timeout,

@@ -108,7 +108,11 @@ export function registerLogMetrics(registry: Registry, sources: LogSources): voi
     "Pages of the catalogue that this node has written as its leader",
     () => catalogue.pageCounts.written,
   );
-  gauge("tailrace_streams_max", "The limit streams_max", () => sources.capacity.limit().streamsMax);
+  gauge(
+    "tailrace_streams_max",
+    "The limit streams_max, or less if a voter lacks memory or inodes",
+    () => sources.capacity.limit().streamsMax,
+  );
   gauge("tailrace_stored_bytes", "Stored bytes of all streams", () => streams.storedBytes);
   const maxHelp = "The limit stored_max_bytes, above which appends are rejected, or 0 if there is no limit";
   gauge("tailrace_stored_max_bytes", maxHelp, () => limits.storedMaxBytes);

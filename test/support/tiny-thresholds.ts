@@ -9,7 +9,7 @@ const tiny: Partial<Thresholds> = {
   formerStreamsMax: 10,
   residentMax: 20,
   pageMaxBytes: 2_000,
-  residentMinMs: 1_000,
+  metaSegmentBytes: 4_000,
 };
 Object.assign(defaultThresholds, tiny);
 Object.assign(defaultLogThresholds, { packAtLogs: 30, unusedLogsMax: 5 });

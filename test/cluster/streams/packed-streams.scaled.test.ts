@@ -30,6 +30,8 @@ test("packed streams read the same after a kill, the replacement of a node, and 
   const [a, b, c] = [cluster.node("a"), cluster.node("b"), cluster.node("c")];
   await createIdle(cluster.nodes, 0, streams);
   await until(() => cluster.nodes.every(({ data }) => hasTable(data)));
+  const pages = () => Promise.all(cluster.nodes.map((node) => metricAt(node, "tailrace_catalogue_pages_total")));
+  if (!isLong) await until(async () => (await pages()).some((count) => count > 0));
 
   await b.end("SIGKILL");
   await b.restart();

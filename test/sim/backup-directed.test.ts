@@ -114,6 +114,17 @@ for (const [what, voters, replicas] of [
   );
 }
 
+directed("ListIdleLogs gives no stream its objects", 3, async (stage) => {
+  const { streams } = stage.app.client.services;
+  const streamIds = (await streams.listStreams({ prefix: "s" })).streams.map(({ id }) => id);
+  await stage.scene.world.sleep(settleMs);
+  const opened = () => metric(stage, /^tailrace_streams_opened_total/);
+  const before = await opened();
+  assert.ok((await metric(stage, /^tailrace_streams_resident/)) < 3 * streamIds.length, "some have none");
+  const { logs } = await streams.listIdleLogs({ streamIds });
+  assert.deepEqual([logs.length, await opened()], [streamIds.length, before]);
+});
+
 directed("while a voter is down, a backup wakes each stream", 3, async (stage) => {
   await stage.scene.cluster.machineOf("c").switchOff();
   await stage.scene.world.sleep(settleMs);

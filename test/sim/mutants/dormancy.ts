@@ -293,7 +293,7 @@ export const dormancy: Mutants = {
       broken: "a backup takes uncommitted batches for the end",
       rule: "idle-log-is-committed",
       instead: "",
-      fails: `${idleLogs} > uncommitted batches`,
+      fails: `${idleLogs} > uncommitted batches are no end`,
     },
     {
       broken: "any dormant replica tells a backup where its log ends",

@@ -30,7 +30,7 @@ export class FolderLogs {
   table: TableName | undefined;
   /** The size of the states of all listed logs. */
   listedBytes = 0;
-  #listedCount = 0;
+  listedCount = 0;
   readonly #context: LogContext;
   readonly #withoutRow = new IdRows();
   /** How many logs were added to that set. */
@@ -220,7 +220,7 @@ export class FolderLogs {
   }
 
   get isHalfFull(): boolean {
-    const records = this.#listedCount + this.#gone.size;
+    const records = this.listedCount + this.#gone.size;
     return this.usedBytes >= this.roomBytes / 2 || records >= this.#context.settings.packAtLogs;
   }
 
@@ -239,7 +239,7 @@ export class FolderLogs {
 
   #count(state: LogState, sign: 1 | -1): void {
     this.listedBytes += sign * recordBytes(stateBytes({ note: state.note, openTruncation: undefined }));
-    this.#listedCount += sign;
+    this.listedCount += sign;
   }
 
   /** Unlike `usedBytes`, this includes unfinished truncations. */

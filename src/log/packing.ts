@@ -42,9 +42,13 @@ const jointFlushLogs = 256;
 const retryMs = 1000;
 /** After a round whose logs were mostly busy, the next one waits this many times its duration, unless room runs out. */
 const backOffFactor = 10;
-/** This many rows with new hints get a table of their own after a delay. */
+/**
+ * After a delay, a round runs for this many rows with new hints, or for this many listed logs. Both would cost the next
+ * start far more than a row does.
+ */
 const hintedRowsMin = 1000;
-const hintsDelayMs = 5 * 60_000;
+const listedLogsMin = 5000;
+const tidyDelayMs = 5 * 60_000;
 
 interface Waiter {
   readonly state: LogState;
@@ -66,8 +70,8 @@ export class Packing implements Listings {
   #stoppedBy: Error | undefined;
   #corruptTable: TableName | undefined;
   #hintedRows = 0;
-  #hintsTimer: Timer | undefined;
-  #areHintsDue = false;
+  #tidyTimer: Timer | undefined;
+  #isTidyingDue = false;
   /** The error of the last round, if that made no room. */
   #failure: { readonly error: NoSpaceError; readonly untilMs: number } | undefined;
   #backOffUntilMs = 0;
@@ -129,12 +133,20 @@ export class Packing implements Listings {
     if (log?.state !== state || (state.listing !== "packed" && state.listing !== "packing")) return;
     this.#logs.setRow(log);
     this.#hintedRows += 1;
-    if (this.#hintedRows < hintedRowsMin) return;
-    this.#hintsTimer ??= this.#context.clock.after(hintsDelayMs, () => {
-      this.#hintsTimer = undefined;
-      this.#areHintsDue = this.#hintedRows >= hintedRowsMin;
+    this.#tidyLater();
+  }
+
+  #tidyLater(): void {
+    if (this.#tidyTimer || this.#stoppedBy || !this.#isUntidy) return;
+    this.#tidyTimer = this.#context.clock.after(tidyDelayMs, () => {
+      this.#tidyTimer = undefined;
+      this.#isTidyingDue = this.#isUntidy;
       this.step();
     });
+  }
+
+  get #isUntidy(): boolean {
+    return this.#hintedRows >= hintedRowsMin || this.#logs.listedCount >= listedLogsMin;
   }
 
   detached(group: number): void {
@@ -164,6 +176,7 @@ export class Packing implements Listings {
   /** Begins a round if one is due. Called after each frame. */
   step(): void {
     if (this.#running || !this.isAllowed) return;
+    this.#tidyLater();
     const isNeeded = this.#isRoomWanted || this.#needsTable;
     if (!isNeeded && !this.#logs.isHalfFull) return;
     const nowMs = this.#context.clock.monotonicMs();
@@ -182,13 +195,13 @@ export class Packing implements Listings {
   /** Rejects the waiting writes, and resolves when no round is running. */
   async stop(reason: Error): Promise<void> {
     this.#stoppedBy ??= reason;
-    this.#hintsTimer?.cancel();
+    this.#tidyTimer?.cancel();
     this.#wake(reason);
     await this.#running;
   }
 
   get #needsTable(): boolean {
-    return this.#areHintsDue || this.corruption !== undefined;
+    return this.#isTidyingDue || this.corruption !== undefined;
   }
 
   async #run(logs: readonly JournaledLog[]): Promise<void> {
@@ -267,11 +280,12 @@ export class Packing implements Listings {
     candidates: readonly JournaledLog[],
   ): Promise<number | undefined> {
     const commits = await this.#takeRows(candidates);
-    const isWorthIt = commits.size + this.#logs.goneCount > 0 && !this.#stoppedBy;
+    // At a stop too, or the next start would have to check the files of all logs that were just flushed.
+    const isWorthIt = commits.size + this.#logs.goneCount > 0;
     if (this.#context.failure() || !(isWorthIt || this.#needsTable)) return undefined;
     this.#logs.beginTable();
     this.#hintedRows = 0;
-    this.#areHintsDue = false;
+    this.#isTidyingDue = false;
     const table = await writeTable(this.#place, target, this.#logs.packed);
     this.#context.counters.syncs.other += 1;
     this.#context.counters.syncs.folder += 1;

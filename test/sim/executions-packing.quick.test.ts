@@ -15,6 +15,7 @@ import {
   labels,
   large,
   type Machine,
+  mebibyte,
   nothingSurvives,
   type OpenProcess,
   readAll,
@@ -351,6 +352,20 @@ packed("a thousand new hints get a table after a while", async (machine) => {
   assert.deepEqual((await afterPowerCut(machine)).log.hints, { flags: 0, dueS: 1000 });
   assert.equal(folder.metrics.packings, 2);
 });
+
+execution(
+  "five thousand listed logs are packed after a while, although they leave room",
+  async (machine) => {
+    const { folder } = await machine.open();
+    folder.allowPacking(() => false);
+    await Promise.all(Array.from({ length: 4999 }, (_, at) => create(folder, at + 2).made));
+    await machine.pass(4 * 60_000);
+    assert.equal(folder.metrics.packedLogs, 0);
+    await machine.pass(2 * 60_000);
+    assert.equal(folder.metrics.packedLogs, 5000);
+  },
+  { settings: { journalFileBytes: 32 * mebibyte } },
+);
 
 describe("the room in a snapshot", () => {
   const groups = Array.from({ length: 120 }, (_, at) => at + 2);

@@ -129,14 +129,15 @@ async function join(peers: Listening, folder: DataFolder, { policy, openCalls }:
   return await startReplication(joined);
 }
 
-/** A garbage collection is requested after this many more streams. Creating them leaves a few megabytes of garbage. */
+/** A garbage collection is requested after this many more resident streams. Creating them leaves a few megabytes of garbage. */
 const streamsPerCollection = 250;
 
 function keepHeapDense(streams: LocalStreams): void {
   const created = collectAfterEach(streamsPerCollection);
   // Streams that replace expired ones fill their gaps.
-  let countMax = streams.count;
+  const { residents } = streams;
+  let countMax = residents.size;
   streams.onChange(() => {
-    for (; countMax < streams.count; countMax++) created();
+    for (; countMax < residents.size; countMax++) created();
   });
 }

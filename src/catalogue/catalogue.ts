@@ -78,6 +78,7 @@ export interface CatalogueView
       | "peek"
       | "scan"
       | "byName"
+      | "countNames"
     >
   > {
   readonly placement: PlacementView;
@@ -186,6 +187,11 @@ export class Catalogue {
       const entry = this.peek(id);
       if (entry) yield entry;
     }
+  }
+
+  /** The number of entries whose names begin with a prefix. It visits none of them. */
+  countNames(prefix: string): number {
+    return this.#entries.names.count(prefix, `${prefix}\x7f`);
   }
 
   /**

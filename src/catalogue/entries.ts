@@ -107,7 +107,7 @@ export class CatalogueEntries {
     return this.#names !== undefined;
   }
 
-  get names(): Pick<NameIndex, "idOf" | "idsFrom"> {
+  get names(): Pick<NameIndex, "idOf" | "idsFrom" | "count"> {
     return this.#names ?? this.indexNames();
   }
 

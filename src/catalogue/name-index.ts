@@ -74,6 +74,14 @@ export class NameIndex {
     }
   }
 
+  /** The number of names from `start` on and below `end`. It visits their runs, but not the names. */
+  count(start: string, end: string): number {
+    const [first, last] = [this.#numberOf(start), this.#numberOf(end)];
+    let count = this.#countBelow(this.#run(last), end) - this.#countBelow(this.#run(first), start);
+    for (let number = first; number < last; number++) count += this.#run(number).ids.length;
+    return count;
+  }
+
   add(name: string, id: number): void {
     const number = this.#numberOf(name);
     const run = this.#run(number);

@@ -98,6 +98,7 @@ function methodsOf(all: Awaited<ReturnType<typeof streamsOf>>) {
     delete: all.delete.bind(all),
     list: all.list.bind(all),
     names: all.names.bind(all),
+    countNames: all.countNames.bind(all),
     listable: all.listable.bind(all),
     onChange: all.onChange.bind(all),
   };

@@ -263,6 +263,10 @@ export class ClusterStreams implements Streams<ServedStream> {
     return this.#local.names(request);
   }
 
+  countNames(prefix: string): number {
+    return this.#local.countNames(prefix);
+  }
+
   onChange(listener: CatalogueListener, patterns?: readonly string[]): () => void {
     return this.#local.onChange(listener, patterns);
   }

@@ -546,13 +546,16 @@ export class LocalStreams implements Streams<LocalStream> {
 
   list(request: PageRequest): StreamPage<LocalStream> {
     const page = this.names(request);
-    const streams = page.streams.flatMap(({ id }) => this.#residents.get(id) ?? []);
-    return { ...page, streams: streams.filter(({ log }) => !log.hasExpired) };
+    return { ...page, streams: page.streams.flatMap(({ id }) => this.#residents.get(id) ?? []) };
   }
 
   names(request: PageRequest): StreamPage<NamedStream> {
     this.#checkServed();
-    return pageOfNames(this.catalogue, request);
+    return pageOfNames(this.catalogue, request, (entry) => hasExpired(entry, this.#context.time));
+  }
+
+  countNames(prefix: string): number {
+    return this.catalogue.countNames(prefix);
   }
 
   /** From now on every call is rejected with `not_ready`. */

@@ -7,30 +7,41 @@ import type { EntryFacts } from "../catalogue/catalogue.ts";
 import { isSystemName, metaGroup, metaName } from "../model/stream-name.ts";
 import type { NamedStream, PageRequest, StreamPage } from "./types.ts";
 
+type Entry = Pick<EntryFacts, "id" | "name" | "fork" | "lifetime" | "isRetentionPaused">;
+
 interface Names {
-  byName(start: string): Iterable<Pick<EntryFacts, "id" | "name" | "fork">>;
+  byName(start: string): Iterable<Entry>;
 }
 
-export function pageOfNames(catalogue: Names, { prefix, after = "", limit }: PageRequest): StreamPage<NamedStream> {
+/** @param hasExpired An expired stream is left out, but takes its place in the page, so that no page scans many. */
+export function pageOfNames(
+  catalogue: Names,
+  { prefix, after = "", limit }: PageRequest,
+  hasExpired: (entry: Entry) => boolean,
+): StreamPage<NamedStream> {
   const withSystem = isSystemName(prefix);
   const streams: NamedStream[] = [];
-  for (const stream of namesFrom(catalogue, after > prefix ? after : prefix)) {
-    const { name } = stream;
+  let [count, next] = [0, after];
+  for (const entry of entriesFrom(catalogue, after > prefix ? after : prefix)) {
+    const { id, name, fork } = entry;
     if (!name.startsWith(prefix)) break;
-    if (name === after || (isSystemName(name) && !withSystem)) continue;
-    if (streams.length === limit) return { streams, next: streams.at(-1)?.name ?? after };
-    streams.push(stream);
+    if (name === after || fork?.isDraft || (isSystemName(name) && !withSystem)) continue;
+    if (count++ === limit) return { streams, next };
+    next = name;
+    if (!hasExpired(entry)) streams.push({ name, id });
   }
   return { streams };
 }
 
-/** Without drafts, and with `_meta`, which has no entry. */
-function* namesFrom(catalogue: Names, start: string): Iterable<NamedStream> {
+/** With `_meta`, which has no entry in the catalogue. */
+function* entriesFrom(catalogue: Names, start: string): Iterable<Entry> {
   let isMetaAhead = start <= metaName;
-  for (const { id, name, fork } of catalogue.byName(start)) {
-    if (isMetaAhead && name > metaName) yield { name: metaName, id: metaGroup };
-    isMetaAhead &&= name < metaName;
-    if (!fork?.isDraft) yield { name, id };
+  for (const entry of catalogue.byName(start)) {
+    if (isMetaAhead && entry.name > metaName) {
+      isMetaAhead = false;
+      yield { name: metaName, id: metaGroup };
+    }
+    yield entry;
   }
   if (isMetaAhead) yield { name: metaName, id: metaGroup };
 }

@@ -443,8 +443,10 @@ export interface Streams<S = Stream> {
   /** Resolves with the stream's id. */
   delete(name: string, streamId?: number, requester?: Requester): Promise<number>;
   list(request: PageRequest, requester?: Requester): StreamPage<S>;
-  /** Like `list`, for long scans: it touches no stream, and so includes expired streams that aren't deleted yet. */
+  /** Like `list`, for long scans: it makes no stream resident. */
   names(request: PageRequest): StreamPage<NamedStream>;
+  /** Visits no name, so it includes the drafts of forks, and expired streams that aren't deleted yet. */
+  countNames(prefix: string): number;
   /**
    * Calls `listener` after each committed change of the catalogue, until the returned function is called.
    * @param patterns Only for changes of these streams.

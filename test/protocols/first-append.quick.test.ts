@@ -54,6 +54,7 @@ function lagging(streams: Streams): Streams {
     listable: () => streams.listable(),
     onChange: (listener, patterns) => streams.onChange(listener, patterns),
     names: (request) => streams.names(request),
+    countNames: (prefix) => streams.countNames(prefix),
     list: (request) => streams.list(request),
   };
 }

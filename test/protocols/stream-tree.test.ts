@@ -5,7 +5,6 @@ import { after, before, describe, test } from "node:test";
 import type { JsonObject } from "@bufbuild/protobuf";
 import type { Policy } from "../../src/access/policy.ts";
 import { present } from "../../src/base/assert.ts";
-import type { Streams } from "../../src/stream/types.ts";
 import { StreamService } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { rest } from "../cluster/support/rest-calls.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
@@ -99,20 +98,17 @@ describe("a standalone node", () => {
     }
   });
 
-  /** Makes the node list 100,000 names, more than a catalogue holds. @param onList Called for each part of the scan. */
+  /** Makes the node list 100,000 names. @param onList Called for each part of the scan. */
   function listMany(t: { after(undo: () => void): void }, onList: () => void): void {
     const names = namePagesOf(Array.from({ length: 100_000 }, (_, id) => ({ name: `orders/eu/${id % 2}/${id}`, id })));
     const { streams } = node;
-    const original = streams.list;
-    const stream = streams.get("z");
-    const many: Streams["list"] = (request) => {
+    const original = streams.names;
+    streams.names = (request) => {
       onList();
-      const page = names(request);
-      return { ...page, streams: page.streams.map(({ name }) => Object.create(stream, { name: { value: name } })) };
+      return names(request);
     };
-    streams.list = many;
     t.after(() => {
-      streams.list = original;
+      streams.names = original;
     });
   }
 
@@ -123,9 +119,19 @@ describe("a standalone node", () => {
       if (partsInIteration++ === 0) setImmediate(() => (partsInIteration = 0));
       partsInIterationMax = Math.max(partsInIterationMax, partsInIteration);
     });
-    const pages = await pagesOf("few", { fold: true, prefix: "orders/eu/" });
+    const pages = await pagesOf("few", { fold: true, prefix: "orders/eu/", nameContains: "eu" });
     assert.deepEqual(pages, [["orders/eu/0/ 50000", "orders/eu/1/ 50000"]]);
     assert.ok(partsInIterationMax < parts / 2, `${partsInIterationMax} of ${parts} parts in one iteration`);
+  });
+
+  test("counts a large prefix without a visit to each name, if the caller may view all of it", options, async (t) => {
+    const names = Array.from({ length: 600 }, (_, at) => `orders/${at < 450 ? "eu" : "secret"}/many/${at}`);
+    for (const name of names) await node.streams.create(name, {});
+    t.after(() => Promise.all(names.map((name) => node.streams.delete(name))));
+    const visits = t.mock.method(node.streams, "names");
+    assert.deepEqual(await pagesOf("all", { fold: true }), [["a/ 1", "orders/ 607", "orders", "z"]]);
+    assert.ok(visits.mock.callCount() <= 5, `${visits.mock.callCount()} parts`);
+    assert.deepEqual(await pagesOf("few", { fold: true }), [["orders/ 453"]]);
   });
 
   test("rejects counts that began under an earlier policy", options, async (t) => {

@@ -84,6 +84,7 @@ function trimmed(streams: Streams): Streams {
     listable: () => streams.listable(),
     onChange: (listener, patterns) => streams.onChange(listener, patterns),
     names: (request) => streams.names(request),
+    countNames: (prefix) => streams.countNames(prefix),
     list: (request) => streams.list(request),
   };
 }

@@ -9,5 +9,5 @@ export function namePagesOf(streams: readonly NamedStream[]): (request: PageRequ
     let at = countBelow(sorted.length, (index) => (sorted[index]?.name ?? "") < start);
     for (let stream = sorted[at]; stream !== undefined; stream = sorted[++at]) yield stream;
   }
-  return (request) => pageOfNames({ byName }, request);
+  return (request) => pageOfNames({ byName }, request, () => false);
 }

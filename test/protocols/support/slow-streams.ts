@@ -68,6 +68,7 @@ export function gated(streams: Streams): { streams: Streams; gate: Gate } {
       listable: () => streams.listable(),
       onChange: (listener, patterns) => streams.onChange(listener, patterns),
       names: (request) => streams.names(request),
+      countNames: (prefix) => streams.countNames(prefix),
       list: (request) => streams.list(request),
     },
   };

@@ -108,6 +108,12 @@ export const dormancy: Mutants = {
       instead: "const response = await responding;",
       fails: `${views} > a read at another node`,
     },
+    {
+      broken: "a large prefix's count includes streams that the caller may not view",
+      rule: "count-only-viewable-prefix",
+      instead: "",
+      fails: "test/protocols/stream-tree.test.ts > counts a large prefix",
+    },
 
     // Sleep.
     {

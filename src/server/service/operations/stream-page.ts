@@ -8,6 +8,7 @@
  */
 
 import { invalidField, type TailraceError } from "../../../model/errors.ts";
+import { coversStream } from "../../../model/stream-pattern.ts";
 import type { ServedStream } from "../../../routing/served-stream.ts";
 import type { NamedStream, Requester } from "../../../stream/types.ts";
 import { type ListStreamsRequest, StreamOrder } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
@@ -24,6 +25,8 @@ interface ViewablePage {
 
 /** How many names are fetched from the catalogue at once. */
 const namesAtOnce = 128;
+/** The names below a prefix are counted one by one up to this number. The catalogue counts more without a visit. */
+const countedMax = 200n;
 /** Sorts after every character of a name, so a page that begins after `a/~` skips all names below `a/`. */
 const afterAllNames = "~";
 
@@ -59,29 +62,43 @@ async function pageByName(
   const after = request.pageToken;
   if (after !== "" && !(nameToken.test(after) && after.startsWith(prefix))) throw foreignToken();
   const wanted = request.nameContains.toLowerCase();
-  const streams: ViewablePage["streams"] = [];
+  const listed: NamedStream[] = [];
   const prefixes: ViewablePage["prefixes"] = [];
-  let nextPageToken = "";
+  let lastToken = after;
+  const page = (nextPageToken: string) => ({ streams: servedOf(api, listed, requester), prefixes, nextPageToken });
   const patterns = viewablePatterns(api, call, prefix);
-  const parts = partsOf(patterns, { after, limit: namesAtOnce }, (part) => openStreams(api).list(part, requester));
-  for (const part of parts) {
+  const nextParts = () =>
+    partsOf(patterns, { after: lastToken, limit: namesAtOnce }, (part) => openStreams(api).names(part));
+  for (let parts = nextParts(), part = parts.next(); !part.done; part = parts.next()) {
     await call.turn(0, "bulk");
-    for (const stream of part) {
+    for (const stream of part.value) {
       const { name } = stream;
       if (!name.toLowerCase().includes(wanted) || !api.permissions.allows(call, "view", name)) continue;
       const folded = request.fold ? name.slice(0, name.indexOf("/", prefix.length) + 1) : "";
       const last = prefixes.at(-1);
       if (last?.prefix === folded) {
-        last.streams++;
-        continue;
+        if (++last.streams !== countedMax || wanted !== "") continue;
+        // rule count-only-viewable-prefix: otherwise the count would reveal the streams of other users
+        if (!patterns.some((pattern) => coversStream(pattern, `${folded}*`))) continue;
+        last.streams = BigInt(openStreams(api).countNames(folded) || 1);
+        parts = nextParts();
+        break;
       }
-      if (streams.length + prefixes.length === limit) return { streams, prefixes, nextPageToken };
-      if (folded === "") streams.push(stream);
+      if (listed.length + prefixes.length === limit) return page(lastToken);
+      if (folded === "") listed.push(stream);
       else prefixes.push({ prefix: folded, streams: 1n });
-      nextPageToken = folded === "" ? name : folded + afterAllNames;
+      lastToken = folded === "" ? name : folded + afterAllNames;
     }
   }
-  return { streams, prefixes, nextPageToken: "" };
+  return page("");
+}
+
+/** Leaves out the streams that have been deleted meanwhile. */
+function servedOf(api: ApiContext, named: readonly NamedStream[], requester: Requester): ServedStream[] {
+  return named.flatMap(({ name, id }) => {
+    const [stream] = openStreams(api).list({ prefix: name, limit: 1 }, requester).streams;
+    return stream?.id === id ? [stream] : [];
+  });
 }
 
 /** Scans all names that the caller may view for the highest ids. An index by id would mix the streams of all users. */
@@ -108,10 +125,7 @@ async function newestPage(
     startId = found.at(-1)?.id ?? 0;
   }
   const page = newestOf(found).slice(0, limit);
-  const streams = page.flatMap(({ name, id }) => {
-    const [stream] = openStreams(api).list({ prefix: name, limit: 1 }, requester).streams;
-    return stream?.id === id ? [stream] : [];
-  });
+  const streams = servedOf(api, page, requester);
   const last = found.length > limit ? page.at(-1) : undefined;
   return { streams, prefixes: [], nextPageToken: last === undefined ? "" : `${last.id}~${last.name}` };
 }

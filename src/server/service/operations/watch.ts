@@ -165,7 +165,7 @@ class WatchedStreams {
     this.stop();
     this.#patterns = patterns;
     this.#stopListening = streams.onChange((events) => this.#add(events), patterns);
-    return partsOf(patterns, { after: "", limit: frameMaxChanges }, (part) => streams.list(part));
+    return partsOf(patterns, { after: "", limit: frameMaxChanges }, (part) => streams.names(part));
   }
 
   #found(name: string, id: number): StreamChange[] {

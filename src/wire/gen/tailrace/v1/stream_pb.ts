@@ -979,6 +979,7 @@ export type StreamPrefix = Message<"tailrace.v1.StreamPrefix"> & {
 
   /**
    * Number of streams at any depth below it that match the request, and that the caller may `view`. At least 1.
+   * From 200 on, it may include streams that have just expired, and forks that are still being copied.
    *
    * @generated from field: uint64 streams = 2;
    */

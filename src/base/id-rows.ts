@@ -30,7 +30,7 @@ export class IdRows<Field extends string = never> implements Iterable<number> {
   }
 
   has(id: number): boolean {
-    return this.#find(id) === id;
+    return this.size > 0 && this.#find(id) === id;
   }
 
   /** 0 if the row doesn't exist. */
@@ -47,7 +47,7 @@ export class IdRows<Field extends string = never> implements Iterable<number> {
 
   /** The fields of a new row are 0. */
   add(id: number): void {
-    if (this.has(id)) return;
+    if (this.#find(id) === id) return;
     const width = this.#width;
     const chunk = this.#withRoom();
     const at = this.#row * width;
@@ -90,7 +90,8 @@ export class IdRows<Field extends string = never> implements Iterable<number> {
 
   /** Moves to where `id` is or belongs. Returns the id there, or undefined at the end of a chunk. */
   #find(id: number): number | undefined {
-    const [chunks, width] = [this.#chunks, this.#width];
+    const chunks = this.#chunks;
+    const width = this.#width;
     let chunk = chunks[this.#number];
     // A pass asks for the same row again, or for the next one.
     for (let row = this.#row; chunk !== undefined && row < chunk.count && row <= this.#row + 1; row++) {
@@ -99,6 +100,12 @@ export class IdRows<Field extends string = never> implements Iterable<number> {
       if (found > id && (row === 0 || (chunk.cells[(row - 1) * width] ?? 0) >= id)) break;
       this.#row = row;
       return found;
+    }
+    // It may also add a row after all others.
+    const isLast = this.#number === chunks.length - 1;
+    if (chunk && isLast && (chunk.cells[(chunk.count - 1) * width] ?? 0) < id) {
+      this.#row = chunk.count;
+      return undefined;
     }
     this.#number = Math.max(countBelow(chunks.length, (at) => (chunks[at]?.cells[0] ?? 0) <= id) - 1, 0);
     chunk = chunks[this.#number];

@@ -29,8 +29,10 @@ export class RowReader {
 
   /** Reads a varint. */
   number(): number {
-    let value = 0;
-    for (let scale = 1; ; scale *= 128) {
+    let value = this.bytes[this.at++] ?? 0;
+    if (value < 0x80) return value;
+    value -= 0x80;
+    for (let scale = 128; ; scale *= 128) {
       const byte = this.bytes[this.at++] ?? 0;
       value += (byte & 0x7f) * scale;
       if (byte < 0x80) return value;
@@ -135,7 +137,8 @@ export class PackedRows {
 
   /** Moves to where `id` is or belongs. Returns the id there, or undefined at the end of a page. */
   #find(id: number): number | undefined {
-    const [pages, reader] = [this.#pages, this.#reader];
+    const pages = this.#pages;
+    const reader = this.#reader;
     if (id < this.#wantedId || id >= (pages[this.#number + 1]?.firstId ?? Number.POSITIVE_INFINITY)) {
       this.#number = Math.max(countBelow(pages.length, (at) => (pages[at]?.firstId ?? 0) <= id) - 1, 0);
       this.#start = 0;
@@ -148,7 +151,8 @@ export class PackedRows {
       reader.at = this.#start;
       const found = reader.number();
       const length = reader.number();
-      reader.end = reader.at + length;
+      // Without `| 0`, the engine would keep the positions as doubles, because other varints are large.
+      reader.end = (reader.at + length) | 0;
       if (found >= id) return found;
     }
     return undefined;

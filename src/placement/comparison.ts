@@ -91,9 +91,10 @@ export class Comparison {
   #compare(theirs: GroupEnd, node: NodeId, disk: string): void {
     const { driver, follows } = this.#options;
     const { group } = theirs;
-    const own = driver.peek(group)?.last;
-    if (own?.term === theirs.term && own.end === theirs.end && follows(group, node))
-      driver.dormancy.sameEndOn(group, disk);
+    const replica = driver.peek(group);
+    const own = replica?.last;
+    if (replica && own?.term === theirs.term && own.end === theirs.end && follows(group, node))
+      driver.dormancy.sameEndOn(replica, disk);
     const furthest = this.#targetOf(group) ?? own;
     // rule wake-only-if-behind: otherwise a short outage would wake every group
     if (furthest !== undefined && !endsBefore(furthest, theirs)) return;

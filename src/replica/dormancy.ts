@@ -33,7 +33,6 @@ interface Driver {
   readonly isStopped: boolean;
   readonly idle: Pick<IdleReplicas, "remember">;
   resident(group: number): Sleeper | undefined;
-  peek(group: number): ReplicaFacts | undefined;
   submit(input: Input): void;
 }
 
@@ -130,13 +129,11 @@ export class Dormancy {
    * that is so for all voters, the replica has all that was committed before the start, and can be read without an
    * election.
    */
-  sameEndOn(group: number, disk: string): void {
-    const replica = this.#driver.peek(group);
-    if (replica === undefined) return;
+  sameEndOn(replica: ReplicaFacts, disk: string): void {
     // An empty log also equals that of a new replica, which says nothing about the voter that it replaces.
     if (replica.wasCurrent || !replica.isDormant || replica.hasUncommitted || replica.last.term === 0) return;
     if (replica.awaitsGuard) return;
-    const { voters, self } = replica;
+    const { group, voters, self } = replica;
     let same = replica.sameEnds;
     for (const [at, voter] of voters.entries()) if (voter === self || diskOf(voter) === disk) same |= 1 << at;
     // rule all-voters-confirm-the-end: the voter that is missing may be the only one left with later batches

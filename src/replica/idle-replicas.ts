@@ -89,7 +89,7 @@ export class IdleReplicas {
 
   /** Replaces the given fields. */
   remember(group: number, changes: Partial<ReplicaMemory>): void {
-    const memory = { ...this.memoryOf(group), ...changes };
+    const memory = Object.assign(this.memoryOf(group), changes);
     const bits =
       (memory.wasCurrent ? Bit.wasCurrent : 0) |
       (memory.isComplete ? Bit.isComplete : 0) |

@@ -46,7 +46,7 @@ export function reportEnds(driver: RaftDriver, { since, fromGroup }: EndsRequest
   return {
     disk: `${options.node}/${options.disk}`,
     cursor: { startedMicros, change: driver.dormancy.nextChange() },
-    ends: changed.slice(0, maxCount).map(({ group, last }) => ({ group, ...last })),
+    ends: changed.slice(0, maxCount).map(({ group, last }) => ({ group, term: last.term, end: last.end })),
     nextGroup: changed[maxCount]?.group,
   };
 }

@@ -441,6 +441,11 @@ export class JournaledLog implements GroupLog {
     this.#commit.set(index);
   }
 
+  resumeCommit(): Promise<void> {
+    this.#commit.set(this.knownCommit);
+    return this.#commit.idle();
+  }
+
   saveCommit(): void {
     const { state } = this;
     if (state.committed <= state.savedCommit) return;

@@ -255,13 +255,14 @@ export class LocalStreams implements Streams<LocalStream> {
       reserve: (draft, requester) => this.#reserve(draft, requester),
       remove,
     });
-    residents.add(metaStream(meta, this.#context));
+    const catalogueStream = residents.add(metaStream(meta, this.#context));
     this.#allowDormancy();
     for (const name of [auditName, consumersName]) named(name);
     for (const { id } of meta.catalogue.scan()) this.#add(id);
     this.quotas.catalogueChanged();
     meta.follow({
       changed: (events) => this.#changed(events),
+      segmentStarted: () => this.#retention.segmentStarted(catalogueStream),
       delayed: (retry) => clock.after(readRetryMs, retry),
       broken: options.broken,
     });

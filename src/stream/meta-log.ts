@@ -52,6 +52,8 @@ export interface Deletion {
 export interface MetaListener {
   /** Changes were committed, in this order. Also called, without events, when the latest policy may have changed. */
   changed(events: readonly CatalogueEvent[]): void;
+  /** An earlier segment may no longer be needed. */
+  segmentStarted(): void;
   /** The catalogue can't be read or continued now, as without file handles or space. Call `retry` after a delay. */
   delayed(retry: () => void): void;
   /** Changes to the catalogue can't be applied, and the node must exit. */
@@ -127,6 +129,7 @@ export class MetaLog {
     this.#listener = listener;
     this.#machine.listener = {
       changed: (events) => this.#changed(events),
+      segmentStarted: () => listener.segmentStarted(),
       broken: (error) => listener.broken(error),
     };
     const stops = [this.replica.onCommit(() => this.#load()), this.replica.onLeadership(() => this.#continuePages())];
@@ -276,7 +279,7 @@ export function corruptCatalogue(corruption: string): DataFolderError {
 class MetaMachine implements GroupMachine {
   readonly needsRecords = true;
   readonly logStart = 0;
-  listener: Pick<MetaListener, "changed" | "broken"> | undefined;
+  listener: Omit<MetaListener, "delayed"> | undefined;
   #state: GroupState | undefined;
   #catalogue: Catalogue | undefined;
   #settings: VersionedSettings | undefined;
@@ -337,6 +340,8 @@ class MetaMachine implements GroupMachine {
 
   apply(batch: BatchHeader, payload: Uint8Array): void {
     if (this.catalogue.addBatch(batch, payload)?.kind === "policySet") this.listener?.changed([]);
+    // Among many streams, a round of retention can take longer than several of these segments.
+    if (batch.kind === BatchKind.checkpoint && this.isPaging) this.listener?.segmentStarted();
   }
 
   truncate(index: number): void {

@@ -6,6 +6,7 @@ import * as path from "node:path";
 import { before, test } from "node:test";
 import { decodeMetaChange, encodeMetaChange } from "../../src/catalogue/change.ts";
 import { connect } from "../../src/client/index.ts";
+import { needsMetaRebuild } from "../../src/cluster/recovery/meta-rebuild.ts";
 import { systemHash } from "../../src/host/hash.ts";
 import { readBatches } from "../../src/log/format/batch-reader.ts";
 import { BatchKind } from "../../src/model/batch.ts";
@@ -40,7 +41,7 @@ async function openMeta(data: string) {
 }
 
 async function complete(meta: MetaLog): Promise<void> {
-  meta.follow({ changed() {}, delayed: () => assert.fail(), broken: assert.ifError });
+  meta.follow({ changed() {}, segmentStarted() {}, delayed: () => assert.fail(), broken: assert.ifError });
   await until(
     () => meta.catalogue.paging.latest.due === undefined && meta.catalogue.end > meta.catalogue.paging.latest.index,
   );
@@ -84,6 +85,17 @@ test("a start between two pages loads the previous checkpoint, and appends the o
   assert.deepEqual([catalogue.size, catalogue.pageCounts], [4, { written: 0, loaded: 0 }]);
   await complete(opened.meta);
   await until(() => catalogue.pageCounts.written === 6);
+});
+
+test("a cluster node begins at its recorded commit index", async () => {
+  const folder = await openFolder(copied(interrupted));
+  try {
+    assert.equal(await needsMetaRebuild(folder), false);
+    const { commit, durableEnd } = folder.log(0) ?? assert.fail();
+    assert.deepEqual(commit, { index: durableEnd.index, offset: durableEnd.offset });
+  } finally {
+    await folder.close();
+  }
 });
 
 test("no segment begins before the last page, however many changes come first", async () => {

@@ -64,7 +64,10 @@ export function adviseOnSlowRebuild(clock: Clock, logger: Logger): Timer {
   return clock.after(quietMs, () => logger.error(advice));
 }
 
-/** Reads the batches that the node needs at startup, so that the log detects any corruption in them. */
+/**
+ * Reads the batches that the node needs at startup, so that the log detects any corruption in them. With pages, the node
+ * begins at its recorded commit index.
+ */
 async function readStartupBatches(log: GroupLog): Promise<void> {
   try {
     let newest = log.base.index;
@@ -76,6 +79,8 @@ async function readStartupBatches(log: GroupLog): Promise<void> {
       const change = decodeMetaChange(batch.payload);
       isComplete = change?.kind === "page" && change.end === undefined;
     });
+    // rule paged-catalogue-resumes-commit: otherwise a start replays all segments, and holds their changes as objects
+    if (isPaged) await log.resumeCommit();
     // The node then loads an earlier checkpoint (`replica/machine-loader.ts`).
     if (isPaged && (!isComplete || newest >= log.commit.index))
       await visitBatches(log, log.base.index, newest, () => {});

@@ -267,6 +267,8 @@ export interface GroupLog {
    * at `index` is known, which may take a read.
    */
   setCommit(index: number): void;
+  /** Advances the commit index to `knownCommit`. Resolves when `commit` has changed, or its read has failed. */
+  resumeCommit(): Promise<void>;
   /**
    * Records the commit index in the journal, unless it is recorded already. Best effort: it is written with the next
    * frame, at most `flushedPositionDelayMs` later. A clean stop records the commit index of every log.

@@ -57,6 +57,20 @@ test("packed streams read the same after a kill, the replacement of a node, and 
   await checkSample(node, streams).finally(() => node.end("SIGKILL"));
 });
 
+test("a paged catalogue is trimmed at once, and a start needs no leader to load it", { timeout }, async () => {
+  const args = [...patientArgs, "--retention-interval", "1h"];
+  await using cluster = await startCluster({ nodes: voters, program: tinyThresholdsProgram, args });
+  const a = cluster.node("a");
+  await createIdle(cluster.nodes, 0, 20);
+  for (let number = 20; number < 120; number++) await createIdle(cluster.nodes, number, number + 1);
+  await until(async () => Number((await callRpc(a, "StreamService/GetStream", { name: "_meta" })).stream.logStart) > 0);
+  await until(async () => (await metricAt(a, "tailrace_streams")) === 120);
+
+  await cluster.end("SIGTERM");
+  a.start();
+  await until(async () => (await metricAt(a, "tailrace_streams").catch(() => 0)) === 120);
+});
+
 const volume = SmallVolume.mount(1 << 30, 5_200);
 
 test("a follower that lacks inodes limits the cluster's streams, and says so", {

@@ -119,6 +119,12 @@ export const catalogue: Mutants = {
       fails: `${paged} > a start between two pages`,
     },
     {
+      broken: "a start replays a paged catalogue from its base",
+      rule: "paged-catalogue-resumes-commit",
+      instead: "",
+      fails: `${paged} > a cluster node begins`,
+    },
+    {
       broken: "a standalone node starts without all pages",
       rule: "standalone-needs-all-pages",
       instead: "",

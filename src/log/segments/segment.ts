@@ -417,7 +417,7 @@ export class Segment {
   async #writeToFile(index: SegmentIndex): Promise<void> {
     // An index file that is written for a removed segment would be left behind.
     if (this.#isGone) return;
-    if (this.#sizeBytes < smallSegmentBytes && this.#context.isPacking?.()) {
+    if (this.#needsNoIndexFile) {
       this.#indexChanged = false;
       return;
     }
@@ -438,8 +438,13 @@ export class Segment {
     return `${this.#folder}/${indexName(this.firstIndex)}`;
   }
 
+  /** Among many logs, a small segment is scanned instead. */
+  get #needsNoIndexFile(): boolean {
+    return this.#sizeBytes < smallSegmentBytes && this.#context.isPacking?.() === true;
+  }
+
   async #load(): Promise<SegmentIndex> {
-    let index = this.#ignoresIndexFile ? undefined : await this.#readIndexFile();
+    let index = this.#ignoresIndexFile || this.#needsNoIndexFile ? undefined : await this.#readIndexFile();
     let savedEntries = index?.count ?? 0;
     // After a truncation, an outdated index file still has a valid checksum. The scan detects such a file, because its
     // last entry doesn't match a batch.

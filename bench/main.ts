@@ -184,7 +184,7 @@ function readArguments() {
         nodes: { type: "string", default: "3,6" },
         "warm-up": { type: "string", default: "60,0" },
         data: { type: "string" },
-        "memory-mib": { type: "string", default: "1024" },
+        "memory-mib": { type: "string", default: "1536" },
         loads: { type: "string" },
         servers: { type: "string" },
         commit: { type: "string" },

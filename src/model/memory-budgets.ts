@@ -38,10 +38,13 @@ const mebibyte = 1 << 20;
 const runtimeBytes = 192 * mebibyte;
 /** Every node has memory for the objects of this many streams. */
 export const basicStreams = 10_000;
-/** A node with this much memory holds only `basicStreams`. Rows may take all that it has beyond. */
-const smallNodeBytes = 512 * mebibyte;
+/**
+ * A node with this much memory holds only `basicStreams`. Rows may take all that it has beyond. Opening and dropping
+ * many streams in a row, as a replacement does, leaves about this much garbage.
+ */
+const smallNodeBytes = 768 * mebibyte;
 /** A node with this much memory holds a million streams, also while it replaces another. */
-const millionStreamsBytes = 1_024 * mebibyte;
+const millionStreamsBytes = 1_536 * mebibyte;
 /** The catalogue's memory for a stream with a lifetime and a name of up to about 100 bytes. */
 const usualEntryBytes = 160;
 /** The memory besides `fixedBytes` at which the budgets have their full sizes. */

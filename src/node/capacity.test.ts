@@ -96,8 +96,8 @@ test("a running node shrinks the budgets that are not set, in steps", () => {
     changed();
   }
   assert.deepEqual(shrunk, [
-    [88, 40],
-    [49, 40],
+    [68, 40],
+    [32.25, 40],
   ]);
 });
 

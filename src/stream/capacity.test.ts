@@ -24,10 +24,10 @@ function limitOf(given: Partial<typeof ample>): number {
 }
 
 test("the limit follows the memory, from 10,000 streams up to streams_max", () => {
-  const limits = [0.25, 0.5, 0.75, 1, 8].map((gibibytes) => limitOf({ memoryBytes: gibibytes * gibibyte }));
-  assert.deepEqual(limits, [10_000, 10_000, 505_000, 1_000_000, 1_000_000]);
-  assert.equal(limitOf({ streamsMax: 2_000_000, memoryBytes: gibibyte }), 1_000_000);
-  assert.equal(limitOf({ memoryBytes: gibibyte, count: 500_000, entryBytes: 300 }), 662_894);
+  const limits = [0.25, 0.75, 1, 1.5, 8].map((gibibytes) => limitOf({ memoryBytes: gibibytes * gibibyte }));
+  assert.deepEqual(limits, [10_000, 10_000, 340_000, 1_000_000, 1_000_000]);
+  assert.equal(limitOf({ streamsMax: 2_000_000, memoryBytes: 1.5 * gibibyte }), 1_000_000);
+  assert.equal(limitOf({ memoryBytes: 1.5 * gibibyte, count: 500_000, entryBytes: 300 }), 746_488);
 });
 
 test("a limit that an earlier release accepted holds on any machine", () => {

@@ -58,8 +58,10 @@ export async function flushLogs(
     const flushed = await flushOffline({ disk, hash, path }, { ...known, inSegments }, batches);
     const old = journal?.groups.get(group)?.state;
     const note = inheritedNote(plan, group) ?? (old && old.note.length > 0 ? old.note : voters.noteOf(group));
+    // A start applies the catalogue up to its commit index, and the leader may lack the batches beyond the old one.
+    const knownCommit = group === metaGroup && plan.hasPeers ? (old?.flushed.commitIndex ?? base.index) : Infinity;
     const state = {
-      ...flushedState(base, flushed, note),
+      ...flushedState(base, { ...flushed, commitIndex: Math.min(flushed.commitIndex, knownCommit) }, note),
       // Keep the term, but not the vote. With a new disk id this is a different replica, which has not voted.
       vote: { term: Math.max(old?.vote.term ?? 0, flushed.end.term) },
       floor: old?.floor ?? noFloor,

@@ -4,7 +4,18 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
 import { run, runOk } from "../support/backups.ts";
-import { batchesIn, copied, fingerprint, flip, place, segmentsOf, stoppedFolder, valueBytes } from "./folders.ts";
+import { openFolder } from "../support/data-folder.ts";
+import {
+  batchesIn,
+  copied,
+  fingerprint,
+  flip,
+  oneOfThree,
+  place,
+  segmentsOf,
+  stoppedFolder,
+  valueBytes,
+} from "./folders.ts";
 
 test("a repair is bound to its plan's folder, flags and losses", { timeout: 120_000 }, async () => {
   const { data, large } = await stoppedFolder("SIGTERM");
@@ -66,4 +77,18 @@ test("the preview says how to save the intact records after the corruption", { t
   const batch = batchesIn(data, segmentsOf(data, large)[1] ?? assert.fail()).at(-1) ?? assert.fail();
   const saved = await runOk("", ["inspect", data, "--stream", "large", "--batch", `${batch.index}`, "--json"]);
   assert.ok(saved.length > valueBytes);
+});
+
+test("a repair that loses the journal doesn't take a cluster's catalogue for committed", {
+  timeout: 120_000,
+}, async () => {
+  const { data } = await stoppedFolder("SIGTERM");
+  await oneOfThree(data);
+  await runOk("", ["repair", data, "--new-disk-id", "--accept-loss"]);
+  fs.rmSync(path.join(data, "journal"), { recursive: true });
+  await runOk("", ["repair", data, "--accept-loss"]);
+  const folder = await openFolder(data);
+  const { knownCommit, durableEnd } = folder.log(0) ?? assert.fail();
+  await folder.close();
+  assert.deepEqual([knownCommit, durableEnd.index > 1], [0, true]);
 });

@@ -73,6 +73,22 @@ export interface GroupRange {
   readonly end: number;
 }
 
+/** A range has at most this many ids, so that distant groups don't bring the copies of all those between them. */
+const rangeIdsMax = 5_000;
+
+/** Divides items into runs of nearby groups. */
+export function inRanges<T>(items: Iterable<T>, groupOf: (item: T) => number): (GroupRange & { items: T[] })[] {
+  const runs: { start: number; end: number; items: T[] }[] = [];
+  for (const item of [...items].sort((a, b) => groupOf(a) - groupOf(b))) {
+    const [group, last] = [groupOf(item), runs.at(-1)];
+    if (last && group < last.start + rangeIdsMax) {
+      last.end = group + 1;
+      last.items.push(item);
+    } else runs.push({ start: group, end: group + 1, items: [item] });
+  }
+  return runs;
+}
+
 const allGroups: GroupRange = { start: 0, end: Number.POSITIVE_INFINITY };
 
 /** A page of this many copies has about 1 MB. */

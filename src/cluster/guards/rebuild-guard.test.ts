@@ -33,3 +33,27 @@ for (const [name, copies, isAllowed] of cases) {
     assert.deepEqual([atFirst, guard.allows(1), guard.allows(1)], [false, isAllowed, false]);
   });
 }
+
+test("distant logs are asked for separately", async () => {
+  const asked: unknown[] = [];
+  let nowMs = 0;
+  const guard = new RebuildGuard({
+    folder: { log: () => undefined },
+    clock: { monotonicMs: () => nowMs },
+    askCopies: async (range) => {
+      asked.push(range);
+      return [];
+    },
+    waits() {},
+  });
+  for (const group of [1, 900_000, 7, 40]) guard.allows(group);
+  await new Promise((resolve) => setImmediate(resolve));
+  nowMs = 1_000;
+  guard.allows(7);
+  await new Promise((resolve) => setImmediate(resolve));
+  assert.deepEqual(asked, [
+    { start: 1, end: 2 },
+    { start: 7, end: 41 },
+    { start: 900_000, end: 900_001 },
+  ]);
+});

@@ -6,7 +6,7 @@
  */
 import type { Clock } from "../../host/clock.ts";
 import type { GroupLog } from "../../log/state/types.ts";
-import type { GroupRange, StreamCopy } from "../../peer/copies.ts";
+import { type GroupRange, inRanges, type StreamCopy } from "../../peer/copies.ts";
 import { mostComplete } from "../recovery/lost-copies.ts";
 
 type KeptLog = Pick<GroupLog, "knownCommit" | "vote">;
@@ -52,20 +52,24 @@ export class RebuildGuard {
 
   async #round(): Promise<void> {
     const { clock, folder, askCopies, waits } = this.#options;
-    const groups = [...this.#asked].sort((a, b) => a - b);
+    const ranges = inRanges(this.#asked, (group) => group);
     this.#asked.clear();
     this.#nextRoundAtMs = Number.POSITIVE_INFINITY;
-    const copies = await askCopies({ start: groups[0] ?? 0, end: (groups.at(-1) ?? 0) + 1 });
-    const copiesOf = new Map(groups.map((group): [number, StreamCopy[]] => [group, []]));
-    for (const copy of copies) copiesOf.get(copy.group)?.push(copy);
-    const earlier = this.#failedRounds;
-    this.#failedRounds = new Map();
-    for (const [group, found] of copiesOf) {
-      const rounds = isHeldBy(found, folder.log(group)) ? 0 : (earlier.get(group) ?? 0) + 1;
-      this.#failedRounds.set(group, rounds);
-      if (rounds === quietRounds) waits(group);
+    const failedRounds = new Map<number, number>();
+    let copyCount = 0;
+    for (const { start, end, items: groups } of ranges) {
+      const copies = await askCopies({ start, end });
+      copyCount += copies.length;
+      const copiesOf = new Map(groups.map((group): [number, StreamCopy[]] => [group, []]));
+      for (const copy of copies) copiesOf.get(copy.group)?.push(copy);
+      for (const [group, found] of copiesOf) {
+        const rounds = isHeldBy(found, folder.log(group)) ? 0 : (this.#failedRounds.get(group) ?? 0) + 1;
+        failedRounds.set(group, rounds);
+        if (rounds === quietRounds) waits(group);
+      }
     }
-    this.#nextRoundAtMs = clock.monotonicMs() + pauseMinMs + pausePerCopyMs * copies.length;
+    this.#failedRounds = failedRounds;
+    this.#nextRoundAtMs = clock.monotonicMs() + pauseMinMs + pausePerCopyMs * copyCount;
   }
 }
 

@@ -7,7 +7,7 @@
  */
 import { sleep } from "../../base/sleep.ts";
 import type { Clock } from "../../host/clock.ts";
-import type { GroupRange, StreamCopy } from "../../peer/copies.ts";
+import { type GroupRange, inRanges, type StreamCopy } from "../../peer/copies.ts";
 import type { LaterVoters } from "../../raft/log-view.ts";
 import { endsBefore, type NodeId } from "../../raft/types.ts";
 import type { ReplicaGroup } from "../../replica/replica-group.ts";
@@ -80,20 +80,22 @@ export class StreamGuard {
     for (let round = 1, pauseMs = 0; this.#waiting.size > 0; round++) {
       // The first pause lets the other replicas join the round.
       await sleep(clock, pauseMs);
-      const { silent, copyCount } = await this.#round();
-      pauseMs = pauseMinMs + pausePerCopyMs * copyCount;
-      this.problem = round >= quietRounds && silent.length > 0 ? waitWords(this.#waiting.size, silent) : undefined;
+      const silent = new Set<NodeId>();
+      pauseMs = pauseMinMs;
+      for (const { start, end, items } of inRanges(this.#waiting.keys(), ({ group }) => group))
+        pauseMs += pausePerCopyMs * (await this.#release(items, { start, end }, silent));
+      const isStuck = round >= quietRounds && silent.size > 0;
+      this.problem = isStuck ? waitWords(this.#waiting.size, [...silent].sort()) : undefined;
     }
     this.#isAsking = false;
   }
 
-  async #round(): Promise<{ silent: NodeId[]; copyCount: number }> {
+  /** Releases the replicas that need not wait, and adds the nodes that the others wait for. Returns the number of copies. */
+  async #release(replicas: readonly Guarded[], groups: GroupRange, silent: Set<NodeId>): Promise<number> {
     const { node, askCopies, entry, outdated } = this.#options;
-    const replicas = [...this.#waiting.keys()].sort((a, b) => a.group - b.group);
-    const answers = await askCopies({ start: replicas[0]?.group ?? 0, end: (replicas.at(-1)?.group ?? 0) + 1 });
+    const answers = await askCopies(groups);
     const copiesOf = new Map(replicas.map(({ group }) => [group, new Map<NodeId, StreamCopy>()]));
     for (const [peer, copies] of answers) for (const copy of copies) copiesOf.get(copy.group)?.set(peer, copy);
-    const silent = new Set<NodeId>();
     for (const replica of replicas) {
       const copies = copiesOf.get(replica.group);
       const later = laterVotersIn(copies?.values() ?? [], replica, node);
@@ -110,7 +112,7 @@ export class StreamGuard {
       this.#waiting.get(replica)?.();
       this.#waiting.delete(replica);
     }
-    return { silent: [...silent].sort(), copyCount: [...answers.values()].flat().length };
+    return [...answers.values()].flat().length;
   }
 }
 

@@ -9,6 +9,7 @@
  */
 
 import { create } from "@bufbuild/protobuf";
+import { IdRows } from "../../../base/id-rows.ts";
 import { sleepAtMost } from "../../../base/sleep.ts";
 import { Waker } from "../../../base/waker.ts";
 import type { CatalogueEvent } from "../../../catalogue/catalogue.ts";
@@ -83,8 +84,8 @@ class WatchedStreams {
   readonly #call: Call;
   readonly #prefix: string;
   readonly #waker: Waker;
-  /** Names of the streams whose creation was sent, and whose deletion wasn't, by id. */
-  readonly #sent = new Map<number, string>();
+  /** The streams whose creation was sent, and whose deletion wasn't. */
+  readonly #sent = new IdRows();
   readonly #queue: CatalogueEvent[] = [];
   #listing: "due" | Iterator<readonly NamedStream[], undefined> | "complete" = "due";
   /** The streams whose changes are queued. */
@@ -159,19 +160,21 @@ class WatchedStreams {
     const patterns = viewablePatterns(this.#api, this.#call, this.#prefix);
     const viewable = new PatternSet(patterns);
     const isLost = (pattern: string) => viewable.covering(pattern).length === 0;
-    if (this.#patterns.some(isLost)) {
-      for (const name of this.#sent.values()) if (isLost(name)) this.#checkStillShown(name);
-    }
+    const partsIn = (some: readonly string[]) =>
+      partsOf(some, { after: "", limit: frameMaxChanges }, (part) => streams.names(part));
+    // A stream that has been deleted meanwhile is checked with its deletion.
+    for (const part of partsIn(this.#patterns.filter(isLost)))
+      for (const { name, id } of part) if (this.#sent.has(id) && isLost(name)) this.#checkStillShown(name);
     this.stop();
     this.#patterns = patterns;
     this.#stopListening = streams.onChange((events) => this.#add(events), patterns);
-    return partsOf(patterns, { after: "", limit: frameMaxChanges }, (part) => streams.names(part));
+    return partsIn(patterns);
   }
 
   #found(name: string, id: number): StreamChange[] {
     if (this.#sent.has(id)) return [];
     if (!this.#api.permissions.allows(this.#call, "view", name)) return [];
-    this.#sent.set(id, name);
+    this.#sent.add(id);
     return [create(StreamChangeSchema, { name, id: fromPosition(id) })];
   }
 

@@ -149,9 +149,10 @@ function startWatches({ host, logger, disposal }: NodeContext, folder: DataFolde
 
 /** The time of the last append to each local stream, if it is later than `afterMicros`. */
 function* lastTimes(folder: DataFolder, streams: LocalStreams, afterMicros: number): Generator<LastTime> {
-  for (const entry of streams.catalogue.scan()) {
-    const micros = folder.peek(entry.id)?.durableEnd.appendTimeMicros ?? 0;
-    if (micros > afterMicros) yield { name: entry.name, micros };
+  for (const id of folder.groups()) {
+    const micros = folder.peek(id)?.durableEnd.appendTimeMicros ?? 0;
+    const name = micros > afterMicros ? streams.nameOf(id) : undefined;
+    if (name !== undefined) yield { name, micros };
   }
 }
 

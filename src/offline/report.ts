@@ -2,6 +2,7 @@
  * Formats the result of a check as text and as JSON.
  * @module
  */
+import { countBelow } from "../base/binary-search.ts";
 import { counted, formatBytes, formatRecords, formatSeconds } from "../base/units.ts";
 import { earlierRepairHint } from "../model/loss-plan.ts";
 import { describeLoss, type Finding, type Lost } from "./check/finding.ts";
@@ -38,7 +39,8 @@ export function findingLines(checked: CheckedFolder, finding: Finding): string[]
 
 /** A repair truncates a log at its first gap. Undefined for any other finding. */
 function lostByRepair({ logs }: CheckedFolder, finding: Finding): Lost | undefined {
-  const log = finding.lost && logs.find(({ known }) => known.group === finding.group);
+  const log =
+    finding.lost && logs[countBelow(logs.length, (at) => (logs[at]?.known.group ?? 0) < (finding.group ?? 0))];
   if (!log || log.findings.find(({ lost }) => lost) !== finding) return undefined;
   const [from, end] = [log.end ?? log.known.base, log.knownEnd];
   return { firstIndex: from.index, endIndex: end.index, firstOffset: from.offset, endOffset: end.offset };

@@ -56,9 +56,9 @@ export function checkArchive(
 ): Promise<number> {
   exitOnSignals();
   return withArchive(options.server, async (client, services) => {
-    const targets = await targetsOf(client, names);
-    const total = { objects: 0, bytes: 0, faults: 0, gaps: 0, incomplete: 0 };
-    for (const target of targets) {
+    const total = { streams: 0, objects: 0, bytes: 0, faults: 0, gaps: 0, incomplete: 0 };
+    for await (const target of targetsOf(client, names)) {
+      total.streams += 1;
       const checked = await checkStream(client, target);
       await printResult(options, checked, textOf(checked));
       total.objects += checked.objects;
@@ -74,7 +74,7 @@ export function checkArchive(
       ...(total.gaps > 0 ? [counted(total.gaps, "gap")] : []),
       ...(runs.length > 0 ? [counted(runs.flatMap(({ keys }) => keys).length, "stranded object")] : []),
     ];
-    const scope = `${counted(total.objects, "object")} (${formatBytes(total.bytes)}) of ${counted(targets.length, "stream")}`;
+    const scope = `${counted(total.objects, "object")} (${formatBytes(total.bytes)}) of ${counted(total.streams, "stream")}`;
     const incomplete = total.incomplete === 0 ? "" : `; ${counted(total.incomplete, "stream")} could not be checked`;
     const hints = [...(total.faults > 0 ? [faultsHint] : []), ...(total.gaps > 0 ? [gapsHint] : [])];
     const hint = hints.length === 0 ? "" : `. ${hints.join(". ")}.`;
@@ -86,12 +86,11 @@ export function checkArchive(
   });
 }
 
-async function targetsOf(client: Client, names: readonly string[]): Promise<Target[]> {
-  if (names.length > 0) return [...new Set(names)].map((name) => ({ name, id: undefined, bytes: 0n }));
-  const targets: Target[] = [];
-  for await (const { streams } of pagesOf((pageToken) => client.listArchivedStreams({ pageToken })))
-    targets.push(...streams);
-  return targets;
+async function* targetsOf(client: Client, names: readonly string[]): AsyncIterable<Target> {
+  for (const name of new Set(names)) yield { name, id: undefined, bytes: 0n };
+  if (names.length > 0) return;
+  for await (const { streams } of pagesOf((pageToken) => retried(() => client.listArchivedStreams({ pageToken }))))
+    yield* streams;
 }
 
 /** @throws {RequestError} The node is unreachable, or rejects the caller or a name that the user gave. */

@@ -12,6 +12,7 @@ import { totalBytesOf } from "../../wire/stream-size.ts";
 import { connectToCluster } from "../common/cluster-connection.ts";
 import { pagesOf } from "../common/connection.ts";
 import { connectionNotices } from "../common/connection-notices.ts";
+import { CommandError } from "../common/exit.ts";
 import { sentences, whatFailed } from "../common/failure.ts";
 import { shortTime } from "../common/iso-of.ts";
 import { jsonLine, standardOutput } from "../common/output.ts";
@@ -33,6 +34,8 @@ interface Sample {
 
 const defaultIntervalMs = 2_000;
 const pageSize = 1_000;
+/** Each round makes the nodes load every stream, and takes about 2 kB here for each. */
+const streamsMax = 200_000;
 /** After this time without a response, the connection counts as dead. */
 const pageMaxMs = 30_000;
 
@@ -60,6 +63,7 @@ export async function watchStreams(options: ListOptions): Promise<never> {
         staleness ??= stalenessOf(page);
         const atMs = performance.now();
         for (const stream of page.streams) samples.set(stream.id, sampleOf(stream, atMs, last?.get(stream.id)));
+        if (samples.size > streamsMax) break;
       }
     } catch (error) {
       const failure = toRequestError(error);
@@ -70,6 +74,8 @@ export async function watchStreams(options: ListOptions): Promise<never> {
       isLost = true;
       continue;
     }
+    if (samples.size > streamsMax)
+      throw new CommandError(`Cannot watch more than ${formatCount(streamsMax)} streams. Choose fewer with --prefix`);
     if (isLost && !isLive) notices.onReconnected();
     if (!isLive) notices.onStaleness(staleness);
     isLost = false;

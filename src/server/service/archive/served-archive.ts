@@ -92,6 +92,9 @@ const nothingChecked: CheckedObjects = { objects: 0, bytes: 0, faults: [], nextI
 const loadingMaxMs = 1_000;
 /** Streams that are visited without a pause. */
 const sliceStreams = 10_000;
+/** A count of more streams runs in the background, and is repeated only after a pause for each further stream. */
+const countedAtOnceMax = 50_000;
+const countPausePerStreamMs = 0.3;
 const obstacleMaxAgeMs = 5_000;
 const readErrorMaxAgeMs = 300_000;
 /** An adoption reads the owner object, then writes it. */
@@ -115,6 +118,8 @@ export class ServedArchive implements ArchiveView {
   /** When the last obstacle was found to be gone. Earlier errors are outdated. */
   #recoveredAtMicros = 0;
   #isRefreshing = false;
+  #archivedBytes = 0;
+  #countAtMs = 0;
   #created = Promise.resolve();
   #failedClaim: { activity: "claim"; message: string; atMicros: number } | undefined;
 
@@ -149,16 +154,27 @@ export class ServedArchive implements ArchiveView {
     this.live.follow(streams, clusterLogs(this.#options.status));
   }
 
-  /** Of the streams whose state is loaded. After a start, retention loads them all by and by. */
+  /**
+   * Of the streams whose state is loaded. After a start, retention loads them all by and by. Among very many, this is
+   * the result of the last count.
+   */
   get archivedBytes(): number {
-    let bytes = 0;
-    if (!this.#isInUse) return bytes;
+    if (!this.#isInUse) return 0;
+    if (this.#clock.monotonicMs() >= this.#countAtMs) this.#countBytes().catch(this.#options.fault.raise);
+    return this.#archivedBytes;
+  }
+
+  async #countBytes(): Promise<void> {
     const { residents, catalogue } = this.#streams;
+    let [bytes, visited] = [0, 0];
+    this.#countAtMs = Number.POSITIVE_INFINITY;
     for (const id of residents.mayBeArchived()) {
+      if (++visited > countedAtOnceMax && visited % sliceStreams === 0) await sleep(this.#clock, 0);
       const kept = residents.archivedBytesOf(id) ?? 0;
       if (kept > 0 && this.#isCountedHere(catalogue.nodesOf(id))) bytes += kept;
     }
-    return bytes;
+    this.#archivedBytes = bytes;
+    this.#countAtMs = this.#clock.monotonicMs() + countPausePerStreamMs * (visited - countedAtOnceMax);
   }
 
   /**

@@ -33,6 +33,12 @@ for (const seed of [1, 2, 3])
         found,
         [...model].sort(([a], [b]) => a - b),
       );
+      const backwards = [];
+      for (let id = rows.previous(Infinity); id !== undefined; id = rows.previous(id)) backwards.unshift(id);
+      assert.deepEqual(
+        backwards,
+        found.map(([id]) => id),
+      );
       assert.deepEqual(rows.size, model.size);
     }
     for (const id of model.keys()) rows.delete(id);

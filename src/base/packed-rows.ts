@@ -67,6 +67,23 @@ export class PackedRows {
     return this.#find(startId) ?? this.#pages[this.#number + 1]?.firstId;
   }
 
+  /** The highest id below `endId`. */
+  previous(endId: number): number | undefined {
+    const pages = this.#pages;
+    const page = pages[countBelow(pages.length, (at) => (pages[at]?.firstId ?? 0) < endId) - 1];
+    if (page === undefined) return undefined;
+    const reader = new RowReader(page.bytes);
+    let previous = page.firstId;
+    while (reader.at < page.usedBytes) {
+      const id = reader.number();
+      if (id >= endId) break;
+      const length = reader.number();
+      reader.at += length;
+      previous = id;
+    }
+    return previous;
+  }
+
   set(id: number, body: Uint8Array): void {
     const end = this.has(id) ? this.#reader.end : this.#start;
     const start = this.#start;

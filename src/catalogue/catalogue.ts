@@ -77,6 +77,7 @@ export interface CatalogueView
       | "idOf"
       | "peek"
       | "scan"
+      | "newestFirst"
       | "byName"
       | "countNames"
     >
@@ -179,6 +180,11 @@ export class Catalogue {
   /** The entries from `startId` on, in the order of their ids. The catalogue may change between two of them. */
   scan(startId = 0): Iterable<EntryFacts> {
     return this.#entries.scan(startId);
+  }
+
+  /** Like `scan`, but downwards from below `endId`. */
+  newestFirst(endId: number): Iterable<EntryFacts> {
+    return this.#entries.newestFirst(endId);
   }
 
   /** Like `scan`, but from the name `start` on, in the order of the names. It may miss entries that are added meanwhile. */

@@ -167,6 +167,11 @@ export class CatalogueEntries {
     for (let id = this.next(startId); id !== undefined; id = this.next(id + 1)) yield this.peek(id) as EntryFacts;
   }
 
+  *newestFirst(endId: number): Iterable<EntryFacts> {
+    const rows = this.#rows;
+    for (let id = rows.previous(endId); id !== undefined; id = rows.previous(id)) yield this.peek(id) as EntryFacts;
+  }
+
   /** Adds or replaces an entry. */
   put(entry: StoredStream): Replacement {
     const { id, createdMicros } = entry;

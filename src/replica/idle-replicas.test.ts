@@ -66,7 +66,7 @@ test("a replica has the same facts with and without objects, and a call wakes it
   group();
   assert.deepEqual(factsNow(), before);
   await dropped();
-  driver.dormancy.sameEndOn(driver.peek(id), "2/22");
+  driver.dormancy.sameEndOn(driver.peek(id) ?? assert.fail(), "2/22");
   assert.deepEqual([driver.resident(id), group().wasCurrent], [undefined, true]);
   await dropped();
   driver.called("2", [{ kind: "stepUp", group: id, from: "2/22/0", to: before.self, term: 1 }]);

@@ -99,6 +99,7 @@ function methodsOf(all: Awaited<ReturnType<typeof streamsOf>>) {
     list: all.list.bind(all),
     names: all.names.bind(all),
     countNames: all.countNames.bind(all),
+    newestNames: all.newestNames.bind(all),
     listable: all.listable.bind(all),
     onChange: all.onChange.bind(all),
   };

@@ -267,6 +267,10 @@ export class ClusterStreams implements Streams<ServedStream> {
     return this.#local.countNames(prefix);
   }
 
+  newestNames(endId: number): Iterable<NamedStream | undefined> {
+    return this.#local.newestNames(endId);
+  }
+
   onChange(listener: CatalogueListener, patterns?: readonly string[]): () => void {
     return this.#local.onChange(listener, patterns);
   }

@@ -559,6 +559,14 @@ export class LocalStreams implements Streams<LocalStream> {
     return this.catalogue.countNames(prefix);
   }
 
+  *newestNames(endId: number): Iterable<NamedStream | undefined> {
+    this.#checkServed();
+    for (const entry of this.catalogue.newestFirst(endId)) {
+      const isListed = !entry.fork?.isDraft && !isSystemName(entry.name) && !hasExpired(entry, this.#context.time);
+      yield isListed ? entry : undefined;
+    }
+  }
+
   /** From now on every call is rejected with `not_ready`. */
   stop(): void {
     this.#context.isStopped = true;

@@ -447,6 +447,8 @@ export interface Streams<S = Stream> {
   names(request: PageRequest): StreamPage<NamedStream>;
   /** Visits no name, so it includes the drafts of forks, and expired streams that aren't deleted yet. */
   countNames(prefix: string): number;
+  /** The streams with ids below `endId`, newest first, without system streams. Undefined stands for one that isn't listed. */
+  newestNames(endId: number): Iterable<NamedStream | undefined>;
   /**
    * Calls `listener` after each committed change of the catalogue, until the returned function is called.
    * @param patterns Only for changes of these streams.

@@ -55,6 +55,7 @@ function lagging(streams: Streams): Streams {
     onChange: (listener, patterns) => streams.onChange(listener, patterns),
     names: (request) => streams.names(request),
     countNames: (prefix) => streams.countNames(prefix),
+    newestNames: (endId) => streams.newestNames(endId),
     list: (request) => streams.list(request),
   };
 }

@@ -134,6 +134,18 @@ describe("a standalone node", () => {
     assert.deepEqual(await pagesOf("few", { fold: true }), [["orders/ 453"]]);
   });
 
+  test("lists the newest of many streams without a scan of their names", options, async (t) => {
+    const names = Array.from({ length: 600 }, (_, at) => `${at % 3 ? "logs" : "other"}/${(at * 7) % 600}`);
+    for (const name of names) await node.streams.create(name, {});
+    t.after(() => Promise.all(names.map((name) => node.streams.delete(name))));
+    const visits = t.mock.method(node.streams, "names");
+    const pages = await pagesOf("all", { order: "STREAM_ORDER_NEWEST", prefix: "logs/", pageSize: 150 });
+    assert.deepEqual(pages.flat(), names.filter((name) => name.startsWith("logs/")).reverse());
+    assert.ok(visits.mock.calls.every((call) => call.arguments[0].limit === 1));
+    const all = (await pagesOf("all", { order: "STREAM_ORDER_NEWEST", pageSize: 500 })).flat();
+    assert.deepEqual([all.length, all[0], all.at(-1)], [610, names.at(-1), "a/berlin"]);
+  });
+
   test("rejects counts that began under an earlier policy", options, async (t) => {
     let parts = 0;
     listMany(t, () => ++parts === 2 && node.permissions.use({ roles: new Map(), rules: [] }));

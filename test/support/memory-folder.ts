@@ -419,6 +419,10 @@ class MemoryLog implements GroupLog {
     return this.#commitIndex;
   }
 
+  async resumeCommit(): Promise<void> {
+    this.setCommit(this.knownCommit);
+  }
+
   saveCommit(): void {}
 
   setCommit(index: number): void {

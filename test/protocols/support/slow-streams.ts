@@ -69,6 +69,7 @@ export function gated(streams: Streams): { streams: Streams; gate: Gate } {
       onChange: (listener, patterns) => streams.onChange(listener, patterns),
       names: (request) => streams.names(request),
       countNames: (prefix) => streams.countNames(prefix),
+      newestNames: (endId) => streams.newestNames(endId),
       list: (request) => streams.list(request),
     },
   };

@@ -101,7 +101,10 @@ function servedOf(api: ApiContext, named: readonly NamedStream[], requester: Req
   });
 }
 
-/** Scans all names that the caller may view for the highest ids. An index by id would mix the streams of all users. */
+/**
+ * Scans all names that the caller may view for the highest ids. The order of the ids mixes the streams of all users, so
+ * it serves only a caller who lists a large part of them.
+ */
 async function newestPage(
   api: ApiContext,
   request: ListStreamsRequest,
@@ -116,10 +119,15 @@ async function newestPage(
   let found: NamedStream[] = [];
   let startId = 0;
   const patterns = viewablePatterns(api, call, prefixOf(request));
-  const parts = partsOf(patterns, { after: "", limit: namesAtOnce }, (part) => openStreams(api).names(part));
+  const large = largePrefixIn(api, patterns);
+  const parts =
+    large === undefined
+      ? partsOf(patterns, { after: "", limit: namesAtOnce }, (part) => openStreams(api).names(part))
+      : newestParts(api, large, endId);
   for (const part of parts) {
     await call.turn(0, "bulk");
     found.push(...part.filter(({ id, name }) => id >= startId && id < endId && name.toLowerCase().includes(wanted)));
+    if (large !== undefined && found.length > limit) break;
     if (found.length <= 2 * limit) continue;
     found = newestOf(found);
     startId = found.at(-1)?.id ?? 0;
@@ -128,6 +136,24 @@ async function newestPage(
   const streams = servedOf(api, page, requester);
   const last = found.length > limit ? page.at(-1) : undefined;
   return { streams, prefixes: [], nextPageToken: last === undefined ? "" : `${last.id}~${last.name}` };
+}
+
+/** The prefix of the only pattern, if it has many streams, and a quarter of all. */
+function largePrefixIn(api: ApiContext, [pattern, ...others]: readonly string[]): string | undefined {
+  if (!pattern?.endsWith("*") || others.length > 0) return undefined;
+  const [streams, prefix] = [openStreams(api), pattern.slice(0, -1)];
+  const count = streams.countNames(prefix);
+  return count >= countedMax && 4 * count >= streams.countNames("") ? prefix : undefined;
+}
+
+function* newestParts(api: ApiContext, prefix: string, endId: number): Iterable<readonly NamedStream[]> {
+  const part: NamedStream[] = [];
+  let visited = 0;
+  for (const stream of openStreams(api).newestNames(endId)) {
+    if (stream?.name.startsWith(prefix)) part.push(stream);
+    if (++visited % namesAtOnce === 0) yield part.splice(0);
+  }
+  yield part;
 }
 
 function endIdOf(request: ListStreamsRequest): number {

@@ -9,6 +9,7 @@ import type { DataFolder } from "../log/state/types.ts";
 import { diskAdvice, freeSpaceReserve } from "../model/disk-advice.ts";
 import { DataFolderError, DiskError, type NoSpaceError } from "../model/disk-errors.ts";
 import { repairStep } from "../model/repair-advice.ts";
+import { metaGroup } from "../model/stream-name.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { StartError } from "./start-checks.ts";
 
@@ -132,6 +133,7 @@ export function logFault(error: Error, logger: Logger): string {
 
 /** @param streams Undefined until the catalogue is open. */
 function describeStream(streams: LocalStreams | undefined, id: number): string {
+  if (id === metaGroup) return "The catalogue";
   const name = streams?.catalogue.stream(id)?.creation.name;
   return name === undefined ? `The stream with id ${id}` : `Stream ${JSON.stringify(name)} (id ${id})`;
 }

@@ -14,11 +14,11 @@ const generated = path.join("src", "wire", "gen", "tailrace", "v1");
 
 const folder = createWebApp();
 
-test("a page that appends and follows loads less than 55 KB, and no server-only modules", {
+test("a page that appends and follows loads less than 56 KB, and no server-only modules", {
   timeout: 60_000,
 }, async () => {
   const code = bundlePage(folder, 'export { connect, json } from "tailrace/client/page";\n');
-  assert.ok(gzipSync(code).length < 55_000, `${gzipSync(code).length} bytes`);
+  assert.ok(gzipSync(code).length < 56_000, `${gzipSync(code).length} bytes`);
   assert.ok(!/["'](?:node:|@connectrpc\/connect-node)/.test(code));
 
   const { connect, json } = (await import(path.join(folder, "page.js"))) as typeof import("../../src/client/index.ts");

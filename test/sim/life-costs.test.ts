@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { text } from "../../src/client/index.ts";
+import { logSettings } from "../../src/log/state/settings.ts";
 import { appAddress } from "../../src/sim/node/cluster.ts";
 import { openStage, type Stage } from "../../src/sim/node/run.ts";
 import { simulate } from "../../src/sim/node/simulation.ts";
@@ -34,7 +35,7 @@ for (const { name, load, ...max } of cases) {
     await simulate(world, async () => {
       const shape = { voters: 3, observers: 0, spares: 0, isStandalone: false };
       cost = await costOfLife(
-        await openStage(world, { shape, hasFewReplicas: false, provoked: [] }, { log: {} }),
+        await openStage(world, { shape, hasFewReplicas: false, provoked: [] }, { log: logSettings() }),
         load,
       );
     });

@@ -3,60 +3,75 @@
  * and the repair had all but its corrupt batches. For each stream, the side that saw the later change wins. The module is pure.
  * @module
  */
+import type { CatalogueView } from "../../catalogue/catalogue.ts";
 import { salvagedEntry, salvagedFacts } from "../../catalogue/change.ts";
 import { branched } from "../../catalogue/change-kinds.ts";
+import { CatalogueEntries } from "../../catalogue/entries.ts";
 import type { RebuiltFrom } from "../../log/members-file.ts";
 import { branchedMicros } from "../../model/branch.ts";
 import { metaGroup } from "../../model/stream-name.ts";
-import { catalogueFacts, type StoredCatalogue, type StoredStream } from "../../wire/catalogue.ts";
+import type { CatalogueFacts, StoredStream } from "../../wire/catalogue.ts";
 
-export interface ObservedCatalogue {
-  readonly catalogue: StoredCatalogue;
-  /** It has all changes below this index. */
-  readonly end: number;
+export interface MergedCatalogue {
+  readonly facts: CatalogueFacts;
+  readonly entries: CatalogueEntries;
 }
 
-/** Undefined if the observer has none of the lost changes. Merging the result again doesn't change it. */
+/**
+ * Merging the result again doesn't change it. Only one entry at a time is an object, because a million would not fit into a
+ * node's memory.
+ * @param observed Undefined without observers.
+ */
 export function mergeCatalogues(
-  own: StoredCatalogue,
+  own: CatalogueView,
   from: RebuiltFrom,
-  { catalogue: observed, end }: ObservedCatalogue,
-): StoredCatalogue | undefined {
+  observed: CatalogueView | undefined,
+): MergedCatalogue {
   // A node that has only just joined may have a placeholder as batch 0.
-  if (end <= Math.max(from.intactEnd, 1)) return undefined;
+  if (observed === undefined || observed.end <= Math.max(from.intactEnd, 1))
+    return { facts: own.facts, entries: entriesOf(own.streams()) };
+  const { end } = observed;
   const isComplete = from.end !== undefined && end >= from.end;
   const changedLater = new Set(from.laterChanges.flatMap(([id, index]) => (index >= end ? id : [])));
   const deleted = new Set(from.deleted);
-  const ownById = new Map(own.streams.map((stream) => [stream.id, stream]));
   const entryOf = (stream: StoredStream): StoredStream => {
-    const [theirs, ours] = [salvagedEntry(stream), ownById.get(stream.id)];
+    const [theirs, ours] = [salvagedEntry(stream), own.stream(stream.id)];
     if (ours === undefined || isComplete) return theirs;
     // A draft expires, with the records that were appended after its lost completion.
     if (changedLater.has(stream.id) || (theirs.fork?.isDraft && !ours.fork?.isDraft)) return ours;
     const branch = ours.branches?.at(-1);
     return branch && branch.micros > branchedMicros(theirs.branches ?? []) ? branched(theirs, branch) : theirs;
   };
-  const streams = [
-    ...observed.streams.filter(({ id }) => !deleted.has(id)).map(entryOf),
-    ...own.streams.filter(({ id }) => id >= end),
-  ].sort((a, b) => a.id - b.id);
-  // Of two streams with one name, the older was deleted.
-  const newestOf = new Map(streams.map(({ id, creation }) => [creation.name, id]));
+  const streams = function* () {
+    for (const stream of observed.streams()) if (!deleted.has(stream.id)) yield entryOf(stream);
+    for (const stream of own.streams()) if (stream.id >= end) yield stream;
+  };
 
-  const [ours, theirs] = [catalogueFacts(own), salvagedFacts(catalogueFacts(observed))];
+  const [ours, theirs] = [own.facts, salvagedFacts(observed.facts)];
   const { defaults, quotas } = changedLater.has(metaGroup) ? ours : theirs;
   const policy = (ours.policy?.version ?? 0) > (theirs.policy?.version ?? 0) ? ours.policy : theirs.policy;
-  return {
+  const facts = {
     ...ours,
     ...theirs,
     chosen: ours.chosen,
     archiveId: theirs.archiveId ?? ours.archiveId,
     // Otherwise a revocation may be missing.
-    tokens: isComplete ? observed.tokens : undefined,
+    tokens: isComplete ? observed.facts.tokens : undefined,
     features: [...new Set([...ours.features, ...theirs.features, "branches" as const])],
     ...(policy && { policy }),
     defaults,
     quotas,
-    streams: streams.filter(({ id, creation }) => newestOf.get(creation.name) === id),
   };
+  return { facts, entries: entriesOf(streams()) };
+}
+
+/** @param streams In the order of their ids. Of two with one name, the older was deleted. */
+function entriesOf(streams: Iterable<StoredStream>): CatalogueEntries {
+  const entries = new CatalogueEntries();
+  for (const stream of streams) {
+    const older = entries.names.idOf(stream.creation.name);
+    if (older !== undefined) entries.remove(older);
+    entries.put(stream);
+  }
+  return entries;
 }

@@ -9,7 +9,7 @@ import { concurrently } from "../../base/concurrently.ts";
 import { shellWord } from "../../base/shell-word.ts";
 import { sleep } from "../../base/sleep.ts";
 import { Catalogue } from "../../catalogue/catalogue.ts";
-import { CatalogueEntries } from "../../catalogue/entries.ts";
+import type { CatalogueEntries } from "../../catalogue/entries.ts";
 import { rebuiltLog } from "../../catalogue/rebuilt-log.ts";
 import { systemHash } from "../../host/hash.ts";
 import { batchBytes, readBatch } from "../../log/format/batch-reader.ts";
@@ -23,8 +23,7 @@ import type { NodeId } from "../../raft/types.ts";
 import { decodeStoredCheckpoint } from "../../replica/checkpoints.ts";
 import { groupOf } from "../../replica/cluster-replicas.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
-import { catalogueFacts, type StoredCatalogue, type StoredStream } from "../../wire/catalogue.ts";
-import { mergeCatalogues, type ObservedCatalogue } from "../recovery/merge-catalogues.ts";
+import { mergeCatalogues } from "../recovery/merge-catalogues.ts";
 import type { OtherNodes } from "../status/other-nodes.ts";
 import type { ClusterNodeOptions } from "./options.ts";
 
@@ -58,7 +57,7 @@ export async function refillCatalogue(member: Member): Promise<void> {
 }
 
 /** The most complete catalogue. Undefined without observers. */
-async function awaitObservers(member: Member, observers: readonly NodeId[]): Promise<ObservedCatalogue | undefined> {
+async function awaitObservers(member: Member, observers: readonly NodeId[]): Promise<Catalogue | undefined> {
   const { host, dataFolder, logger, progress, fault } = member.options;
   const missing = new Set(observers);
   const why = () => {
@@ -70,17 +69,17 @@ async function awaitObservers(member: Member, observers: readonly NodeId[]): Pro
     );
   };
   const advice = host.clock.after(quietMs, () => logger.error(`This node can't start yet: ${why()}`));
-  let best: ObservedCatalogue | undefined;
+  let best: Catalogue | undefined;
   try {
     while (missing.size > 0) {
       progress(why());
-      const ask = async (node: NodeId) => {
-        const observed = await catalogueOf(member, node).catch(() => undefined);
-        if (observed === undefined) return;
+      // One at a time, because each catalogue may take hundreds of megabytes.
+      for (const node of [...missing]) {
+        const observed = await fault.race(catalogueOf(member, node).catch(() => undefined));
+        if (observed === undefined) continue;
         missing.delete(node);
         if (observed.end > (best?.end ?? 0)) best = observed;
-      };
-      await fault.race(Promise.all([...missing].map(ask)));
+      }
       if (missing.size > 0) await fault.race(sleep(host.clock, askIntervalMs));
     }
     return best;
@@ -90,14 +89,13 @@ async function awaitObservers(member: Member, observers: readonly NodeId[]): Pro
 }
 
 /** Undefined if the node hasn't opened its catalogue yet, or lacks pages of it. */
-async function catalogueOf({ others, clusterId }: Member, node: NodeId): Promise<ObservedCatalogue | undefined> {
+async function catalogueOf({ others, clusterId }: Member, node: NodeId): Promise<Catalogue | undefined> {
   let catalogue: Catalogue | undefined;
   for (let from = 0; ; ) {
     const request = { group: metaGroup, from, maxBytes: rangeBytes };
     const range = await others.ask(node, (transport) => askRange(transport, clusterId, request));
     if (range === undefined) return undefined;
-    if (range.batches.length === 0 && range.baseIndex <= from)
-      return catalogue?.end === from ? { catalogue: catalogue.snapshot(), end: from } : undefined;
+    if (range.batches.length === 0 && range.baseIndex <= from) return catalogue?.end === from ? catalogue : undefined;
     from = Math.max(from, range.baseIndex);
     for (let bytes = range.batches; bytes.length > 0; from++) {
       const batch = readBatch(bytes, metaGroup, systemHash);
@@ -109,14 +107,14 @@ async function catalogueOf({ others, clusterId }: Member, node: NodeId): Promise
 }
 
 /** The rebuilt catalogue, whose log has no change yet. */
-async function ownCatalogue(log: GroupLog, checkpoint: StoredBatch): Promise<StoredCatalogue> {
+async function ownCatalogue(log: GroupLog, checkpoint: StoredBatch): Promise<Catalogue> {
   const catalogue = present(catalogueAfter(checkpoint, undefined), "a checkpoint of _meta has the catalogue");
   for (let index = checkpoint.index + 1; catalogue.lacksPages; ) {
     const batches = await log.read({ from: { index }, belowIndex: log.durableEnd.index, maxBytes: rangeBytes });
     index = present(batches.at(-1), "a rebuilt catalogue has all its pages").index + 1;
     for (const batch of batches) catalogueAfter(batch, catalogue);
   }
-  return catalogue.snapshot();
+  return catalogue;
 }
 
 /** Applies a committed batch. A checkpoint that doesn't continue the catalogue begins a new one. */
@@ -134,38 +132,32 @@ async function install(
   member: Member,
   log: GroupLog,
   rebuilt: RebuiltFrom,
-  { observed, observers }: { observed: ObservedCatalogue | undefined; observers: readonly NodeId[] },
+  { observed, observers }: { observed: Catalogue | undefined; observers: readonly NodeId[] },
 ): Promise<void> {
   const checkpoint = await log.lastCheckpoint();
   const state = decodeStoredCheckpoint(checkpoint);
   const own = await ownCatalogue(log, checkpoint);
-  const merged = (observed && mergeCatalogues(own, rebuilt, observed)) ?? own;
-  if (merged.features?.includes("packed_streams")) member.folder.allowPacking((group) => group === metaGroup);
-  await addBlankLogs(member, merged.streams);
+  const { facts: merged, entries } = mergeCatalogues(own, rebuilt, observed);
+  if (merged.features.includes("packed_streams")) member.folder.allowPacking((group) => group === metaGroup);
+  await addBlankLogs(member, entries);
   const index = Math.max(log.durableEnd.index, (observed?.end ?? 0) + skippedIndexes);
   const chosen = { ...merged.chosen, observers };
-  const facts = { ...catalogueFacts(merged), chosen, ...(merged.archiveId && { shortenedIndex: index }) };
-  const entries = new CatalogueEntries();
-  for (const stream of merged.streams) entries.put(stream);
+  const facts = { ...merged, chosen, ...(merged.archiveId && { shortenedIndex: index }) };
   const { baseOffset, appendTimeMicros } = checkpoint;
   const position = { index, baseOffset, term: log.durableEnd.term, appendTimeMicros };
   await log.install(rebuiltLog({ position, state, facts, entries }, systemHash));
 }
 
 /** A log that the node created by itself could be its stream's only voter, and would lead without the records. */
-async function addBlankLogs({ options, folder }: Member, streams: readonly StoredStream[]): Promise<void> {
+async function addBlankLogs({ options, folder }: Member, entries: CatalogueEntries): Promise<void> {
   const { disk } = options.host;
-  const lacking = streams.flatMap(({ id }) => (folder.peek(id) ? [] : id));
+  const lacking = [...entries.keys()].filter((id) => folder.peek(id) === undefined);
   await markRepaired(disk, options.dataFolder, lacking);
-  const marked = new Set(await repairedIn(disk, options.dataFolder));
-  const add = async (stream: StoredStream) => {
-    if (folder.peek(stream.id) === undefined) await folder.create(groupOf(stream)).made;
-    const { generation, durableEnd } = present(folder.peek(stream.id), "the log was created");
-    if (generation === 0 && durableEnd.index === 1) await folder.rebuild(groupOf(stream));
-  };
-  await concurrently(
-    streams.filter(({ id }) => marked.has(id)),
-    logsAtOnce,
-    add,
-  );
+  const marked = [...new Set(await repairedIn(disk, options.dataFolder))].filter((id) => entries.has(id));
+  await concurrently(marked, logsAtOnce, async (id) => {
+    const group = groupOf(present(entries.get(id), "the stream has an entry"));
+    if (folder.peek(id) === undefined) await folder.create(group).made;
+    const { generation, durableEnd } = present(folder.peek(id), "the log was created");
+    if (generation === 0 && durableEnd.index === 1) await folder.rebuild(group);
+  });
 }

@@ -6,6 +6,7 @@ import { strandedHint } from "../../archive/stranded.ts";
 import { counted, formatBytes } from "../../base/units.ts";
 import { isDeletion, toRequestError } from "../../client/common/errors.ts";
 import { backoffMs, pause } from "../../client/common/retry.ts";
+import { systemClock } from "../../host/clock.ts";
 import type { ArchiveFault, CheckArchiveResponse } from "../../wire/gen/tailrace/v1/archive_pb.ts";
 import { type CommandClient, pagesOf } from "../common/connection.ts";
 import type { ClientOptions } from "../common/declare.ts";
@@ -14,7 +15,7 @@ import { requestMessage } from "../common/failure.ts";
 import { notice } from "../common/notice.ts";
 import { onOneLine } from "../common/one-line.ts";
 import { printResult } from "../common/output.ts";
-import { openBar } from "../common/progress.ts";
+import { loggedProgress, openBar } from "../common/progress.ts";
 import { exitOnSignals } from "../common/stop-signal.ts";
 import { withArchive } from "./call.ts";
 import { type ReportedRun, reportStranded } from "./stranded.ts";
@@ -89,8 +90,17 @@ export function checkArchive(
 async function* targetsOf(client: Client, names: readonly string[]): AsyncIterable<Target> {
   for (const name of new Set(names)) yield { name, id: undefined, bytes: 0n };
   if (names.length > 0) return;
-  for await (const { streams } of pagesOf((pageToken) => retried(() => client.listArchivedStreams({ pageToken }))))
-    yield* streams;
+  // Among a million streams, many minutes may pass between two archived ones.
+  const progress = loggedProgress(systemClock, notice);
+  const countPage = progress.step("checked pages of the list of streams");
+  try {
+    for await (const { streams } of pagesOf((pageToken) => retried(() => client.listArchivedStreams({ pageToken })))) {
+      yield* streams;
+      countPage();
+    }
+  } finally {
+    progress.stop();
+  }
 }
 
 /** @throws {RequestError} The node is unreachable, or rejects the caller or a name that the user gave. */

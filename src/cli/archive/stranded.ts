@@ -10,6 +10,7 @@ import { onOneLine } from "../common/one-line.ts";
 
 /** Of the first object's digest, to tell apart the histories of a stream. */
 const digestDigits = 8;
+const slowNoticeMs = 30_000;
 
 export interface ReportedRun extends StrandedRun {
   /** The copies that exist now. Undefined if they can't be listed. */
@@ -35,6 +36,8 @@ export async function reportStranded(
   const runs: ReportedRun[] = [];
   const failures: string[] = [];
   const isChosen = (name: string) => names.length === 0 || names.includes(name);
+  const slow = "Still searching for stranded objects. The node compares each archived stream with its objects.";
+  const timer = setInterval(() => notice(slow), slowNoticeMs);
   try {
     for await (const page of pagesOf((pageToken) => client.archive.listStrandedObjects({ pageToken }))) {
       for (const { name, message } of page.failures) if (name === "" || isChosen(name)) failures.push(message);
@@ -62,6 +65,8 @@ export async function reportStranded(
     }
     if (error.kind !== "refused" || !(error.isPassing || error.reason === "CLUSTER_REFUSED")) throw error;
     failures.push(requestMessage(error));
+  } finally {
+    clearInterval(timer);
   }
   for (const line of [...runs.map((run) => `${strandedLine(run)}; ${salvageText(run, prefix)}`), ...failures])
     notice(onOneLine(line));

@@ -98,8 +98,11 @@ export class AgeingRecord {
   #sample(): void {
     const { world } = this.#app;
     const lacksMajority = (voters: Voters) => 2 * voters.filter((runs) => runs()).length <= voters.length;
-    if (world.isSkipping || [...this.#voters.values()].some(lacksMajority)) this.#downSinceMs ??= world.wallMs;
+    // The last sample ends an open outage. Otherwise the age would stay at its limit, where rounding decides.
+    const isYoung = this.#ageMs < this.#ageMaxMs;
+    const isDown = world.isSkipping || [...this.#voters.values()].some(lacksMajority);
+    if (isYoung && isDown) this.#downSinceMs ??= world.wallMs;
     else [this.#pastOutagesMs, this.#downSinceMs] = [this.#outagesMs, undefined];
-    if (this.#ageMs < this.#ageMaxMs) world.app.after(sampleMs, () => this.#sample());
+    if (isYoung) world.app.after(sampleMs, () => this.#sample());
   }
 }

@@ -88,4 +88,25 @@ describe("ReplicationFactors", () => {
     }
     assert.deepEqual(askedAtS, [0, 5, 25, 105, 425, 1_025, 1_100, 1_105]);
   });
+
+  test("a new leader polls many marked streams once, and soon again only after a new mark", async () => {
+    const clock = new ManualClock();
+    const catalogue = catalogueOf(streams(2_000), ["many_streams"]);
+    const asked: number[] = [];
+    const ask = async ({ id }: StoredStream) => {
+      asked.push(id);
+      return { ...builtInSettings, version: 1 };
+    };
+    const factors = new ReplicationFactors({ clock, ask });
+    for (let atS = 0; atS < 110; atS += 5) {
+      if (atS === 50) {
+        catalogue.add({ index: 2_001, micros: 0, change: { kind: "factorMarked", id: 7 } });
+        catalogue.commit(2_002);
+      }
+      factors.poll(catalogue);
+      await answered();
+      await clock.pass(5_000);
+    }
+    assert.deepEqual(asked.slice(2_000), [7, 7, 7]);
+  });
 });

@@ -31,7 +31,9 @@ const pollIntervalMs = 5_000;
 const backOffFactor = 4;
 const pauseMaxMs = 600_000;
 /** A poll loads its stream. So among very many marked streams, the longest pause is this long for each. */
-const pauseMaxMsPerStream = 60;
+const pauseMaxMsPerStream = 600;
+/** The same for the shortest pause, if the mark precedes this leader. Nearly all such marks are old. */
+const inheritedPauseMsPerStream = 60;
 /** The longest pause after a poll that failed. */
 const retryMaxMs = 60_000;
 /** A stream whose polls fail for this long has probably lost its majority, and new voters don't wait for it. */
@@ -58,6 +60,8 @@ export class ReplicationFactors {
   #asking = 0;
   #catalogue: CatalogueView | undefined;
   #marksVersion = 0;
+  /** The marks up to this version precede this leader. */
+  #inheritedVersion = 0;
   #readAtMs = 0;
 
   constructor(options: ReplicationFactorsOptions) {
@@ -107,6 +111,7 @@ export class ReplicationFactors {
   #readMarks(catalogue: CatalogueView): void {
     const { marks, marksVersion } = catalogue.placement;
     const polled = this.#polled;
+    if (this.#catalogue === undefined) this.#inheritedVersion = marksVersion;
     this.#catalogue = catalogue;
     this.#marksVersion = marksVersion;
     const pauseMs = readPauseMsPerStream * (marks.size - defaultThresholds.fewStreamsMax);
@@ -149,9 +154,10 @@ export class ReplicationFactors {
       polled.set(id, "awaitedUntilMs", clock.monotonicMs() + awaitedMaxMs);
       this.version += 1;
     }
-    const pauseMs = polled.get(id, "pauseMs");
-    this.#due.set(id, clock.monotonicMs() + (settings ? pauseMs : Math.min(pauseMs, retryMaxMs)));
     const backsOff = this.#catalogue?.uses("many_streams") === true;
+    const isOld = backsOff && settings !== undefined && mark <= this.#inheritedVersion;
+    const pauseMs = Math.max(polled.get(id, "pauseMs"), isOld ? inheritedPauseMsPerStream * polled.size : 0);
+    this.#due.set(id, clock.monotonicMs() + (settings ? pauseMs : Math.min(pauseMs, retryMaxMs)));
     const longestMs = Math.max(pauseMaxMs, pauseMaxMsPerStream * polled.size);
     if (backsOff) polled.set(id, "pauseMs", Math.min(pauseMs * backOffFactor, longestMs));
     if (settings !== undefined) this.#askNext(backsOff);

@@ -33,6 +33,7 @@ import {
   secondReleasedCommit,
   thirdReleasedCommit,
 } from "../support/released.ts";
+import { withVariables } from "../support/s3-servers.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 
@@ -159,7 +160,10 @@ for (const commit of releasedCommits) {
         const isRestored = folder !== "edge";
         const archive = path.join(root, isRestored ? "edge-backup" : "edge-archive");
         if (isRestored) await printed("", ["restore", archive, path.join(root, folder)]);
-        const node = await start(folder, "--archive", archive, "--push-key", path.join(root, "edge.push-key"));
+        const args = ["--archive", archive, "--push-key", path.join(root, "edge.push-key")];
+        // "answers/1" expires in 2035. Unlike the idle lifetime of the chat below, that time passes during an outage too.
+        const node = await startNode({ data: path.join(root, folder), args, program: programAt("2034-01-01") });
+        running.push(node);
         await assertSame(node, path.join(root, "edge"));
         const described = (name: string) => printed(node.url, ["streams", "describe", name, "--json"]);
         assert.match(await described("answers/1"), /"closed":true,.*"keptUntil":"2035-01-01T/);
@@ -236,6 +240,15 @@ for (const commit of releasedCommits) {
       assert.equal(await chatLines(transport), fs.readFileSync(path.join(root, "postgres.chat"), "utf8"));
     });
   });
+}
+
+/** The command line, with a wall clock that begins at this date. */
+function programAt(date: string): string[] {
+  const file = path.join(temporaryFolder(), "hours");
+  fs.writeFileSync(file, String(Math.round((Date.parse(date) - Date.now()) / 3_600_000)));
+  const source = (name: string) => path.join(import.meta.dirname, name);
+  const preload = ["--preload", source("../cluster/support/shifted-clock.ts")];
+  return withVariables({ SHIFTED_HOURS_FILE: file }, [process.execPath, ...preload, source("../../src/cli/main.ts")]);
 }
 
 /** The texts of the chat "trip", and the list of chats. */

@@ -142,3 +142,9 @@ async def test_a_worker_needs_the_same_order_and_read_on_the_whole_pattern(clust
         with pytest.raises(PermissionDeniedError, match="read"):
             await narrow.work(f"{name}/*", name, seen.append, order="key")
     assert len(seen) == 1
+
+
+async def test_dead_letters_inside_the_pattern_are_rejected_before_their_stream_is_created(client, name):
+    with pytest.raises(InvalidRequestError, match="dead"):
+        await client.work(f"{name}/*", name, print, order="stream", dead_letters=f"{name}/dead")
+    assert [info.name async for info in client.list(f"{name}/")] == []

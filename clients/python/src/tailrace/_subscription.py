@@ -21,6 +21,11 @@ async def set_up_subscription(nodes: Nodes, fixed: Json, settings: Json) -> None
 
 async def _set_up(nodes: Nodes, fixed: Json, settings: Json) -> None:
     what = f'Cannot work on "{fixed["streams"]}"'
+    # A node rejects this too, but only after this client has created the stream.
+    if (dead_letters := settings["deadLetterStream"]) and dead_letters.startswith(fixed["streams"][:-1]):
+        hint = "Choose a name outside the pattern"
+        detail = {"reason": "REASON_INVALID_FIELD", "field": "dead_letter_stream", "todo": hint}
+        raise InvalidRequestError(f'{what}: the pattern covers the dead-letter stream "{dead_letters}"', detail)
     try:
         known = await find_subscription(nodes, fixed["name"])
     except PermissionDeniedError as error:

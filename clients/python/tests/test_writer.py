@@ -252,12 +252,12 @@ async def test_a_writer_and_its_reader_outlast_their_node(cluster, client, strea
     async with stream.writer(timeout=6) as writer:
         following = asyncio.create_task(follow())
         await write_until(lambda: read)
-        url = client._nodes.current
+        url = client._nodes.routes.all[0].url
         with cluster.frozen(*[url] * (fault == "frozen")):
             if fault == "killed":
                 cluster.signal(url, signal.SIGKILL)
             if is_silent:
-                await until(lambda: client._nodes.current != url)
+                await until(lambda: client._nodes.routes.all[0].url != url)
             count = len(written)
             await write_until(lambda: len(read) > count + 5)
     await following

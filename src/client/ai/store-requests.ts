@@ -11,15 +11,12 @@ import { type ChatStore, throwStoreError } from "./store.ts";
 import type { StoredChat } from "./stored-chat.ts";
 import { isObject } from "./values.ts";
 
-const answerIdLength = 16;
 /** With one more record, a page stays below the 4.5 MB that Vercel allows for a response. */
 const pageMinLength = 1 << 20;
 
 export async function readStore(chat: StoredChat, { readChat, listChats }: Body): Promise<object> {
   const problem = problemOf({ readChat, listChats });
   if (problem) throw new InvalidRequest(problem);
-  // As for a question, the chat's id must leave room for a generated answer's id.
-  chat.answerName("0".repeat(answerIdLength));
   const { tailrace, store, prefix } = chat.options;
   if (store === undefined) return { store: false };
   if (listChats && readChat === undefined) return await listStore(store, prefix, listChats);

@@ -83,10 +83,6 @@ class Nodes:
         """Created at the first call, because an application may set the variables of a proxy after its imports."""
         return Routes(self._urls)
 
-    @property
-    def current(self) -> str:
-        return str(self.routes.all[0])
-
     async def call(
         self, method: str, request: Json, *, patience_s: float = PATIENCE_S, awaits_admission: bool = True
     ) -> Json:

@@ -5,6 +5,7 @@
 
 import type { GivenCloseReason } from "../model/close-reason.ts";
 import { Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
+import type { Stream } from "../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition } from "../wire/position.ts";
 import type { NewStreamSettings } from "./append/append.ts";
 import { appendNumbered, type Fenced, fenceOf, type Numbering } from "./append/append.ts";
@@ -231,32 +232,38 @@ export class PageStream<In, Out = In> {
    * @param options Added to the settings of the handle.
    * @throws {RequestError} with the reason STREAM_EXISTS if you pass `options`, and the stream has other settings.
    */
-  create(options?: StreamOptions): Promise<void> {
-    return this.#create(options);
+  async create(options?: StreamOptions): Promise<void> {
+    await this.#create(options);
   }
 
-  /** Like `create`, with a limit on the wait for an overloaded cluster. Resolves with the stream's id. @internal */
-  static async create<In, Out>(
+  /**
+   * Like `create`, with a limit on the wait for an overloaded cluster.
+   * @returns undefined if the stream exists with other settings.
+   * @internal
+   */
+  static create<In, Out>(
     stream: PageStream<In, Out>,
     options: StreamOptions | undefined,
     overloadMaxMs: number | undefined,
-  ): Promise<bigint | undefined> {
-    await stream.#create(options, overloadMaxMs);
-    return stream.#streamId;
+  ): Promise<Stream | undefined> {
+    return stream.#create(options, overloadMaxMs);
   }
 
-  async #create(options: StreamOptions | undefined, overloadMaxMs?: number): Promise<void> {
+  async #create(options: StreamOptions | undefined, overloadMaxMs?: number): Promise<Stream | undefined> {
     const { client, name, closed } = this.#context;
     const settings = options ? Object.assign({}, this.#context.settings, settingsOf(options)) : this.#settings;
     const { signal, stop } = closed.listen();
     try {
       const send = () => createChecked(client, name, settings, { signal });
-      this.#streamId = (await whenAnswered(send, signal, false, overloadMaxMs)).stream?.id;
+      const { stream } = await whenAnswered(send, signal, false, overloadMaxMs);
+      this.#streamId = stream?.id;
       this.#settings = settings;
+      return stream;
     } catch (error) {
       const { detail } = toRequestError(error);
       if (detail?.reason !== Reason.STREAM_EXISTS || options !== undefined) throw error;
       this.#streamId = detail.streamId || undefined;
+      return undefined;
     } finally {
       stop();
     }

@@ -80,11 +80,12 @@ export class AnswerWriter {
     const { tailrace, idleTtlMs = defaultIdleTtlMs } = this.#chat.options;
     const create = (given?: { idleTtlMs: number }) =>
       QuestionGate.of(tailrace).watch(PageStream.create(this.#stream, given, this.#overloadMaxMs));
-    this.streamId = await create({ idleTtlMs: Math.ceil(idleTtlMs * lifetimeFactor) }).catch((error: unknown) => {
+    const stream = await create({ idleTtlMs: Math.ceil(idleTtlMs * lifetimeFactor) }).catch((error: unknown) => {
       const { reason, detail } = toRequestError(error);
       if (reason !== "STREAM_EXISTS" && detail?.field !== "settings.idle_ttl_s") throw error;
       return createWithinQuota({ create }, idleTtlMs);
     });
+    this.streamId = stream?.id;
     this.isCreated = true;
     const { signal } = this.#waiting;
     const kept = { name: this.#stream.name, settings: undefined, fence: undefined, mayCreate: false };

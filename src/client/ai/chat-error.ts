@@ -56,6 +56,14 @@ export class InvalidRequest extends ChatError {
   }
 }
 
+/** A recovery, a repair or a restore has left the chat's stream without any record. */
+export class LostHistory extends ChatError {
+  constructor() {
+    const hint = "Start a new chat, or ask the operator to copy this one from a backup.";
+    super("gone", { message: `This chat's history was lost in a server failure. ${hint}` });
+  }
+}
+
 export function tooLarge(chatMaxBytes: number, { isFull = false } = {}): ChatError {
   const limit = `${Number((chatMaxBytes / 2 ** 20).toPrecision(3))} MiB`;
   const message = isFull
@@ -87,7 +95,7 @@ export function toChatError(cause: unknown): ChatError {
 /** A move into a store leaves no trace in the cluster, so a backend without one can't tell it from a deletion. */
 export function toBackendError(cause: unknown, store: object | undefined): ChatError {
   const error = toChatError(cause);
-  if (error.reason !== "gone" || store) return error;
+  if (error.reason !== "gone" || store || error instanceof LostHistory) return error;
   const message = `${error.message} If it has moved to a store, give this backend the option store.`;
   return new ChatError("gone", { message, cause });
 }

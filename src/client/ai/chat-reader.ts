@@ -13,7 +13,7 @@ import { AnswerReader } from "./answer-reader.ts";
 import { ChatError, toChatError } from "./chat-error.ts";
 import { type ChatLog, type ChatRecord, emptyLog, offsetAfter, readLog } from "./chat-log.ts";
 import { type ChatState, type Turn, unmovedTurn, withAnswer } from "./chat-state.ts";
-import { recordsInStream } from "./chat-stream.ts";
+import { readStream } from "./chat-stream.ts";
 import type { Answer } from "./entries.ts";
 import { answerName, type ChatPlace, chatName, liveName } from "./names.ts";
 import type { Caller, Route } from "./route.ts";
@@ -200,8 +200,7 @@ export class ChatReader {
   /** Returns whether the chat is there. */
   async #readCluster(): Promise<boolean> {
     const known = isStore(this.#place) ? emptyLog : this.#log;
-    const records = recordsInStream(this.#context.tailrace, chatName(this.#context));
-    const log = await readLog(known, records.read(known.position));
+    const log = await readLog(known, readStream(this.#context.tailrace, chatName(this.#context), known.position));
     if (!this.isInStore) this.#moveTo(this.#place === "moving" ? "moving" : "cluster", log);
     return log.position !== undefined;
   }

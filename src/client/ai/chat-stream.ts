@@ -12,38 +12,66 @@ import { checkOpen, hasLostRecords, isDeletion, toRequestError } from "../common
 import { lastTryMs, patientTriesMax, responseMaxMs } from "../common/retry.ts";
 import type { PageClient } from "../page-client.ts";
 import { historyOf, parsePosition } from "../read/stored-record.ts";
+import type { StreamDescription } from "../settings.ts";
 import { PageStream } from "../stream.ts";
-import { ChatError } from "./chat-error.ts";
+import { ChatError, LostHistory } from "./chat-error.ts";
 import { type ChatRecord, type ChatRecords, offsetAfter } from "./chat-log.ts";
 
-/** @param contextOf Returns the context for an append. */
+export interface StreamRecordsOptions {
+  readonly idleTtlMs?: number | undefined;
+  /** Returns the context for an append. */
+  readonly contextOf?: () => ContextValues | undefined;
+  /** With false, the stream has no messages, so the chat stays usable after losing its records. */
+  readonly history?: boolean | undefined;
+}
+
+/** Reads as `ReadRecords` does. A page needs nothing else of this module. */
+export async function* readStream(
+  tailrace: PageClient,
+  name: string,
+  after: string | undefined,
+): AsyncGenerator<ChatRecord | "restart"> {
+  const from = after === undefined ? "earliest" : { position: after };
+  try {
+    for await (const { value, position } of tailrace.stream(name, { codec: text }).read({ from, linearizable: true }))
+      yield { text: value, position };
+  } catch (error) {
+    const failure = toRequestError(error);
+    const isOutdated = after !== undefined && (hasLostRecords(failure) || failure.reason === "BELOW_LOG_START");
+    if (!isDeletion(failure) && !isOutdated) throw error;
+    yield "restart";
+    if (after !== undefined) yield* readStream(tailrace, name, undefined);
+  }
+}
+
+/** Reads and appends throw `LostHistory` if a recovery has emptied the stream. */
 export function recordsInStream(
   tailrace: PageClient,
   name: string,
-  idleTtlMs: number = defaultIdleTtlMs,
-  contextOf?: () => ContextValues | undefined,
+  { idleTtlMs = defaultIdleTtlMs, contextOf, history = true }: StreamRecordsOptions = {},
 ): ChatRecords {
   const open = () =>
     tailrace.stream(name, { codec: text, contentType: "application/json", idleTtlMs, writerTimeoutMs: 0 });
 
   async function* read(after: string | undefined): AsyncGenerator<ChatRecord | "restart"> {
-    const from = after === undefined ? "earliest" : { position: after };
-    try {
-      for await (const { value, position } of open().read({ from, linearizable: true }))
-        yield { text: value, position };
-    } catch (error) {
-      const failure = toRequestError(error);
-      const isOutdated = after !== undefined && (hasLostRecords(failure) || failure.reason === "BELOW_LOG_START");
-      if (!isDeletion(failure) && !isOutdated) throw error;
-      yield "restart";
-      if (after !== undefined) yield* read(undefined);
-    }
+    let last: ChatRecord | "restart" | undefined;
+    for await (last of readStream(tailrace, name, after)) yield last;
+    // A read from the start ends in "restart" if the stream is missing, so a new chat costs no further request.
+    if (last === (after === undefined ? undefined : "restart")) await describeUnlessLost();
+  }
+
+  /** Any record would keep `tailrace copy` from restoring the lost ones. A trim is no loss: it keeps the offsets. */
+  async function describeUnlessLost(): Promise<StreamDescription | undefined> {
+    const found = await open().describe();
+    if (history && found?.nextOffset === 0 && found.branches) throw new LostHistory();
+    return found;
   }
 
   /** The creation is separate. An append that creates its stream could arrive after the chat's deletion, with its text. */
   async function appendFirst(value: string): Promise<string | undefined> {
     const create = (given?: { idleTtlMs: number }) => PageStream.create(open(), given, lastTryMs);
-    const streamId = (await createWithinQuota({ create }, idleTtlMs)) ?? (await open().describe())?.streamId;
+    const created = await createWithinQuota({ create }, idleTtlMs);
+    const streamId = created?.branches.length === 0 ? created.id : (await describeUnlessLost())?.streamId;
     if (streamId === undefined) return undefined;
     return await appendTo(streamId, 0, value).catch(async (error: unknown) => {
       // A trim may have deleted all records.

@@ -35,7 +35,7 @@ import {
   type StoredEntry,
 } from "./chat-log.ts";
 import { type ChatState, unmovedTurn, withAnswer } from "./chat-state.ts";
-import { recordsInStream } from "./chat-stream.ts";
+import { recordsInStream, type StreamRecordsOptions } from "./chat-stream.ts";
 import type { Answer } from "./entries.ts";
 import { readLastTurn } from "./last-turn.ts";
 import { answerName, answersPrefix, type ChatPlace, chatName, liveName } from "./names.ts";
@@ -101,8 +101,8 @@ export class StoredChat {
   /** Whether this request has read turns, whose backends may have died and left streams behind. */
   #mayHaveLeftovers = false;
 
-  constructor(options: ChatOptions & ChatPlace) {
-    const { tailrace, prefix, chatId, store, idleTtlMs } = options;
+  constructor(options: ChatOptions & ChatPlace & Pick<StreamRecordsOptions, "history">) {
+    const { tailrace, prefix, chatId, store, idleTtlMs, history } = options;
     if (typeof prefix !== "string") throw new TypeError('A chat needs a prefix, such as "users/alice/"');
     if (typeof chatId !== "string") throw new InvalidRequest("The chat's id must be a text");
     this.options = options;
@@ -110,7 +110,7 @@ export class StoredChat {
     this.onError = options.onError ?? console.error;
     this.records = store
       ? recordsInStore(store, { owner: prefix, id: chatId })
-      : recordsInStream(tailrace, chatName(options), idleTtlMs, joinableUnderLoad);
+      : recordsInStream(tailrace, chatName(options), { idleTtlMs, history, contextOf: joinableUnderLoad });
     this.#key = `${chatName(options)}${store ? " in the store" : ""}`;
   }
 

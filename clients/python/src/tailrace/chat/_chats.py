@@ -10,7 +10,7 @@ from .._client import Client, Duration, StreamInfo, seconds_of
 from .._errors import Json, TailraceError
 from ._admission import Admission
 from ._chat import Backend, Chat, discard, logged
-from ._errors import BadRequestError, ChatError, backend_error_of, chat_error_of
+from ._errors import BadRequestError, ChatError, LostHistoryError, backend_error_of, chat_error_of
 from ._records import DEFAULT_IDLE_TTL_S, ChatKey, ChatStore, last_turn_ms, store_errors
 from ._state import State
 from ._values import present, shortened
@@ -92,7 +92,9 @@ class Chats:
         async with logged(f"list the chats below {prefix}"):
             async for info in self._backend.client.list(prefix):
                 async with logged(f"move {info.name}"):
-                    await self._move(info)
+                    # The chat moves once it is copied back.
+                    with contextlib.suppress(LostHistoryError):
+                        await self._move(info)
 
     async def _move(self, info: StreamInfo) -> None:
         match = re.fullmatch(r"(.*)(?:chats/([\w-]+)|answers/([\w-]+)/[\w-]+)", info.name)

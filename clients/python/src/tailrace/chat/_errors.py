@@ -43,10 +43,18 @@ class BadRequestError(ChatError):
         self.status = 400
 
 
+class LostHistoryError(ChatError):
+    """A recovery, a repair or a restore has left the chat's stream without any record."""
+
+    def __init__(self) -> None:
+        hint = "Start a new chat, or ask the operator to copy this one from a backup."
+        super().__init__("gone", f"This chat's history was lost in a server failure. {hint}")
+
+
 def backend_error_of(cause: Exception, store: object | None) -> ChatError:
     """A move into a store leaves no trace in the cluster, so a backend without one can't tell it from a deletion."""
     error = chat_error_of(cause)
-    if error.reason != "gone" or store is not None:
+    if error.reason != "gone" or store is not None or isinstance(error, LostHistoryError):
         return error
     return ChatError("gone", f"{error} If it has moved to a store, give this backend the option store.")
 

@@ -11,11 +11,11 @@ from dataclasses import dataclass
 from datetime import datetime, timezone
 from typing import NamedTuple, Protocol, TypeVar
 
-from .._client import Stream
-from .._errors import ConflictError, InvalidRequestError, PositionError, StreamExistsError, StreamNotFoundError
+from .._client import Stream, settings_of
+from .._errors import ConflictError, InvalidRequestError, Json, PositionError, StreamExistsError, StreamNotFoundError
 from .._reader import Position
 from .._tokens import encode_name
-from ._errors import ChatError
+from ._errors import ChatError, LostHistoryError
 from ._stored_json import loads
 from ._values import utf16_length
 
@@ -98,9 +98,13 @@ class RecordsInStream:
 
     async def read(self, after: str | None) -> AsyncIterator[ChatRecord | None]:
         start = Position(offset_after(after), int(after.split("@")[1])) if after else None
+        is_empty = after is None
         try:
             async for record in self._stream.read(start or "earliest"):
+                is_empty = False
                 yield ChatRecord(record.text, f"{record.offset}@{record.position.stream_id}")
+            if is_empty:
+                await self._describe_unless_lost()
         except (StreamNotFoundError, PositionError) as error:
             if after is None and isinstance(error, PositionError):
                 raise
@@ -118,17 +122,26 @@ class RecordsInStream:
             return None
 
     async def _create(self) -> tuple[int, int]:
-        try:
-            info = await within_quota(
-                lambda ttl_s: self._stream.create(idle_ttl=ttl_s, writer_timeout=0, content_type="application/json"),
-                self._idle_ttl_s,
-            )
-        except StreamExistsError:
-            if (found := await self._stream.describe()) is None:
-                raise
-            info = found
+        def create(ttl_s: float) -> Awaitable[Json]:
+            request = {"name": self._stream.name, "settings": settings_of(ttl_s, 0, "application/json")}
+            return self._stream._nodes.call("StreamService/CreateStream", request)
+
+        stream = None
+        with contextlib.suppress(StreamExistsError):
+            stream = (await within_quota(create, self._idle_ttl_s))["stream"]
+        if stream is None or stream.get("branches"):
+            stream = await self._describe_unless_lost()
         # A trim may have deleted all records.
-        return info.start_offset, info.id
+        return int(stream.get("logStart", 0)), int(stream["id"])
+
+    async def _describe_unless_lost(self) -> Json:
+        """Any record would keep `tailrace copy` from restoring the lost ones. A trim keeps the offsets."""
+        stream: Json = (await self._stream._nodes.call("StreamService/GetStream", {"name": self._stream.name}))[
+            "stream"
+        ]
+        if stream.get("branches") and int(stream.get("highWatermark", 0)) == 0:
+            raise LostHistoryError
+        return stream
 
 
 async def last_turn_ms(stream: Stream) -> int | None:

@@ -40,3 +40,20 @@ test("an iteration sees the ids that are added ahead of it, and skips those that
   }
   assert.deepEqual(seen, [1, 3, 2 ** 50]);
 });
+
+test("ids that are added in descending order after a full chunk share their chunks", (t) => {
+  const ids = new IdRows();
+  const all = Array.from({ length: 1_256 }, (_, at) => at);
+  for (const id of all.slice(0, 256)) ids.add(id);
+  let arrays = 0;
+  const original = Float64Array;
+  t.after(() => Reflect.set(globalThis, "Float64Array", original));
+  const construct = (_: unknown, [length]: number[]) => {
+    arrays += 1;
+    return new original(length ?? 0);
+  };
+  Reflect.set(globalThis, "Float64Array", new Proxy(original, { construct }));
+  for (const id of all.slice(256).reverse()) ids.add(id);
+  assert.deepEqual([...ids], all);
+  assert.ok(arrays < 100, `${arrays} arrays`);
+});

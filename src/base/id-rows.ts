@@ -117,6 +117,9 @@ export class IdRows<Field extends string = never> implements Iterable<number> {
   /** Makes room for a row at the result of the last search, which it may move. */
   #withRoom(): Chunk {
     const width = this.#width;
+    // Otherwise ids that are added in descending order would get a chunk each.
+    if (this.#row === chunkRowsMax && (this.#chunks[this.#number + 1]?.count ?? chunkRowsMax) < chunkRowsMax / 2)
+      [this.#number, this.#row] = [this.#number + 1, 0];
     const chunk = this.#chunks[this.#number];
     if (chunk === undefined || this.#row === chunkRowsMax) {
       // Most ids are added in ascending order, and leave full chunks behind.

@@ -44,3 +44,16 @@ for (const seed of [1, 2, 3])
     for (const id of model.keys()) rows.delete(id);
     assert.deepEqual([rows.size, rows.usedBytes, rows.next(0)], [0, 0, undefined]);
   });
+
+test("rows that are added in descending order after a full page share their pages", () => {
+  const rows = new PackedRows();
+  const descending = Array.from({ length: 1_000 }, (_, at) => 2_000 - at);
+  rows.set(1, new Uint8Array(4_090));
+  for (const id of descending) rows.set(id, Buffer.from(`row ${id}`));
+  assert.deepEqual(
+    descending.map((id) => bodyOf(rows, id)),
+    descending.map((id) => `row ${id}`),
+  );
+  const pages = new Set(descending.map((id) => rows.get(id)?.bytes));
+  assert.ok(pages.size <= 6, `${pages.size} pages`);
+});

@@ -94,16 +94,18 @@ export class PackedRows {
       // Most rows are added in ascending order, and leave full pages behind.
       const bytes = new Uint8Array(Math.max(pageBytes, rowBytes));
       this.#pages.splice(this.#number + 1, 0, { bytes, usedBytes: 0, firstId: id });
-    } else if (usedBytes > page.bytes.length) this.#split(page, usedBytes);
-    else {
+      this.#setAgain(id, body);
+      // Otherwise rows that are added in descending order would get a page each.
+      this.#joinWithNext(this.#number);
+    } else if (usedBytes > page.bytes.length) {
+      this.#split(page, usedBytes);
+      this.#setAgain(id, body);
+    } else {
       this.#resize(page, end, rowBytes - (end - start));
       page.bytes.set(body, writeVarint(body.length, page.bytes, writeVarint(id, page.bytes, start)));
       if (start === 0) page.firstId = id;
       if (start === end) this.size += 1;
-      return;
     }
-    this.#wantedId = Number.POSITIVE_INFINITY;
-    this.set(id, body);
   }
 
   delete(id: number): boolean {
@@ -116,6 +118,12 @@ export class PackedRows {
     if (page.usedBytes === 0) this.#pages.splice(this.#number, 1);
     else if (!this.#joinWithNext(this.#number)) this.#joinWithNext(this.#number - 1);
     return true;
+  }
+
+  /** The pages have changed, so the last search is void. */
+  #setAgain(id: number, body: Uint8Array): void {
+    this.#wantedId = Number.POSITIVE_INFINITY;
+    this.set(id, body);
   }
 
   /** Moves the bytes from `at` on. */

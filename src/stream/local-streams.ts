@@ -563,7 +563,8 @@ export class LocalStreams implements Streams<LocalStream> {
     this.#checkServed();
     for (const entry of this.catalogue.newestFirst(endId)) {
       const isListed = !entry.fork?.isDraft && !isSystemName(entry.name) && !hasExpired(entry, this.#context.time);
-      yield isListed ? entry : undefined;
+      // An entry loses its name when it is deleted, and the caller may keep the result.
+      yield isListed ? { id: entry.id, name: entry.name } : undefined;
     }
   }
 

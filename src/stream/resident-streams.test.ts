@@ -120,3 +120,11 @@ test("an open stream is abandoned after a restart, although nobody uses it", asy
   await pass(writerGraceMs + 2_000);
   assert.deepEqual([streams.peek(open.id)?.close, streams.residents.counts.opened], ["abandoned", 1]);
 });
+
+test("a stream that was listed as one of the newest keeps its name after its deletion", async () => {
+  const { streams } = await start();
+  const { id } = await streams.getForAppend("a");
+  const [listed] = streams.newestNames(Number.POSITIVE_INFINITY);
+  await streams.delete("a");
+  assert.deepEqual([listed?.id, listed?.name], [id, "a"]);
+});

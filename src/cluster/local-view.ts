@@ -13,6 +13,7 @@ import { isSystemName } from "../model/stream-name.ts";
 import type { DormantSweep } from "../placement/sweep.ts";
 import type { Group } from "../raft/group.ts";
 import { diskOf, type NodeId, nodeOf, type ReplicaId, replicaId } from "../raft/types.ts";
+import { type NextLeader, nextLeaders } from "../replica/next-leader.ts";
 import type { ClusterArchives } from "../routing/archive-view.ts";
 import type {
   ClusterStatus,
@@ -55,7 +56,7 @@ export interface LocalViewOptions extends ClusterAdminOptions {
   readonly streamOf: (id: number) => Pick<Stream, "settings" | "ready"> | undefined;
   readonly watch: ReplicationWatch;
   /** Used only for groups that may be dormant. */
-  readonly sweep: Pick<DormantSweep, "nextLeader" | "lacking">;
+  readonly sweep: Pick<DormantSweep, "nextLeader" | "isLive" | "lacking">;
   readonly census: Pick<Census, "ready" | "take">;
   readonly votersWanted: number;
   readonly newerClusterNodeIds: () => readonly NodeId[];
@@ -84,6 +85,9 @@ interface Totals
   readonly lags: ReadonlyMap<NodeId, ServerLag>;
   readonly ownLag: ServerLag | undefined;
 }
+
+/** The disks that nodes have now, in the form `NODE/DISK`. Undefined for a node that was asked, and didn't respond. */
+type Disks = ReadonlyMap<NodeId, string | undefined>;
 
 /** A census takes a few microseconds for each stream that is awake, so discovery takes less than a hundredth of the time. */
 const reuseMsPerStream = 1;
@@ -205,8 +209,11 @@ export class LocalView extends ClusterAdmin implements ClusterView {
   }
 
   async #census(namesMax: number): Promise<Totals> {
-    const { driver, streams, nodes, clock, census } = this.#options;
+    const { driver, streams, nodes, clock, census, sweep } = this.#options;
     await census.ready();
+    // The sweep learns of a new disk only from a node that has caught up with the catalogue, which needs a leader.
+    const disks = await this.#withDisksOf(this.#isMetaLeaderless() ? askable(nodes.members()) : []);
+    const nextLeader = nextLeaders((replica) => sweep.isLive(replica) && !isReplaced(replica, disks));
     const counted = census.take();
     const meta = driver.core.group(metaGroup);
     const counts = { streams: 0, systemStreams: 0 };
@@ -215,13 +222,12 @@ export class LocalView extends ClusterAdmin implements ClusterView {
     const members = nodes.members();
     const up = new Set(members.filter(mayBeUp).map(({ id }) => id));
     const tally = new Tally((id) => up.has(id), clock);
-    if (meta && !isLed(meta) && !isBetweenLeaders(meta, clock.monotonicMs()))
-      tally.leaderless(one(metaGroup, []), meta.log.voters);
+    if (meta && this.#isMetaLeaderless()) tally.leaderless(one(metaGroup, []), meta.log.voters);
     for (const { traits, ids } of counted.idle) {
-      const alike = { count: ids.size, ids: firstOf(ids, namesMax), nodes: traits.nodes };
+      const { nodes, voters, copy } = traits;
+      const alike = { count: ids.size, ids: firstOf(ids, namesMax), nodes };
       counts.streams += alike.count;
-      if (traits.voters)
-        tally.addResting(alike, traits.voters, this.#standIn(traits.nodes, traits.voters, traits.copy === "voter"));
+      if (voters) tally.addResting(alike, voters, this.#standIn(nextLeader(voters, nodes), copy === "voter"));
       else tally.add(alike, undefined);
     }
     const idleLacking = this.#idleUnderReplicated(counted, namesMax);
@@ -229,7 +235,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
       const entry = streams.catalogue.peek(id);
       if (entry === undefined) return;
       counts[isSystemName(entry.name) ? "systemStreams" : "streams"] += 1;
-      this.#addTo(tally, entry);
+      this.#addTo(tally, entry, nextLeader);
     };
     await inSlices(clock, counted.others, visit, sliceStreams);
     const [lags, lacking] = await Promise.all([
@@ -245,30 +251,42 @@ export class LocalView extends ClusterAdmin implements ClusterView {
       ownLag: self && this.#ownLag(counted.others, self),
       ...counts,
       streamsUnknown,
-      leaderless: { count, first: await this.#leaderless(lowest(first, namesMax), askable(members)) },
+      leaderless: { count, first: await this.#leaderless(lowest(first, namesMax), askable(members), disks) },
       underReplicated: { count: lacking.length + idle.count, first: [...lacking, ...idle.first].slice(0, namesMax) },
     };
   }
 
-  #addTo(tally: Tally, { id, nodes }: EntryFacts): void {
+  #isMetaLeaderless(): boolean {
+    const { driver, clock } = this.#options;
+    const meta = driver.core.group(metaGroup);
+    return meta !== undefined && !isLed(meta) && !isBetweenLeaders(meta, clock.monotonicMs());
+  }
+
+  /** Adds this node's disk to `known`, and those of the nodes that have not been asked yet. */
+  async #withDisksOf(nodes: readonly NodeId[], known: Disks = new Map()): Promise<Disks> {
+    const { driver, askDiskOf } = this.#options;
+    const { node: self, disk } = driver.options;
+    const asked = nodes.filter((node) => !known.has(node)).map(async (node) => [node, await askDiskOf(node)] as const);
+    return new Map([...known, ...(await Promise.all(asked)), [self, `${self}/${disk}`]]);
+  }
+
+  #addTo(tally: Tally, { id, nodes }: EntryFacts, nextLeader: NextLeader): void {
     const { driver } = this.#options;
     const { folder, node, disk } = driver.options;
     const [g, resting] = [driver.core.group(id), restingReplica(driver, id)];
     const closed = g ? undefined : folder.peek(id);
     if (resting) {
       const { voters, self } = resting;
-      tally.addResting(one(id, nodes), voters, this.#standIn(nodes, voters, voters.includes(self)));
+      tally.addResting(one(id, nodes), voters, this.#standIn(nextLeader(voters, nodes), voters.includes(self)));
     } else if (closed?.corruption !== undefined) {
       // The log is an only copy, or the stream lacks the majority to rebuild it. No other node may report that.
       tally.addResting(one(id, nodes), driver.votersOf(closed, replicaId(node, disk, closed.generation)));
     } else tally.add(one(id, nodes), g);
   }
 
-  #standIn(placement: readonly NodeId[], voters: readonly ReplicaId[], isVoter: boolean): NodeId | undefined {
-    const { driver, sweep } = this.#options;
-    const next = sweep.nextLeader(voters, placement);
+  #standIn(next: NodeId | undefined, isVoter: boolean): NodeId | undefined {
     // The voter on this disk may be the predecessor of a rebuilt or repaired replica.
-    return next === driver.options.node && !isVoter ? undefined : next;
+    return next === this.#options.driver.options.node && !isVoter ? undefined : next;
   }
 
   /** The number of streams that this node leads, and that have fewer replicas than they should. Undefined if unknown. */
@@ -368,15 +386,14 @@ export class LocalView extends ClusterAdmin implements ClusterView {
   }
 
   /** For each leaderless stream, finds the voters that came back with a different disk and so have lost their copy. */
-  async #leaderless(streams: readonly LeaderlessGroup[], up: readonly NodeId[]): Promise<readonly LeaderlessStream[]> {
+  async #leaderless(
+    streams: readonly LeaderlessGroup[],
+    up: readonly NodeId[],
+    known: Disks,
+  ): Promise<readonly LeaderlessStream[]> {
     const asked = up.filter((node) => streams.some(({ replicas }) => replicas.some((one) => nodeOf(one) === node)));
-    const disks = new Map(
-      await Promise.all(asked.map(async (node) => [node, await this.#options.askDiskOf(node)] as const)),
-    );
+    const disks = await this.#withDisksOf(asked, known);
     const { driver } = this.#options;
-    const { node: self, disk } = driver.options;
-    disks.set(self, `${self}/${disk}`);
-    const isReplaced = (replica: ReplicaId) => (disks.get(nodeOf(replica)) ?? diskOf(replica)) !== diskOf(replica);
     return streams.flatMap(({ id, replicas }) => {
       const name = this.#nameOf(id);
       if (name === undefined) return [];
@@ -385,7 +402,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
       return {
         name,
         voters: nodesOf(replicas),
-        replaced: nodesOf(replicas.filter(isReplaced)),
+        replaced: nodesOf(replicas.filter((replica) => isReplaced(replica, disks))),
         ...(id !== metaGroup && { placement: this.#options.streams.catalogue.nodesOf(id) }),
         ...(isKnown && { last: copy.state?.log.last ?? copy.last }),
       };
@@ -437,6 +454,10 @@ export class LocalView extends ClusterAdmin implements ClusterView {
 /** Suspected and dead members aren't asked: their state is already known, and the caller must not wait for them. */
 function askable(members: readonly Member[]): NodeId[] {
   return members.filter(({ isSelf, state }) => !isSelf && state === "alive").map(({ id }) => id);
+}
+
+function isReplaced(replica: ReplicaId, disks: Disks): boolean {
+  return (disks.get(nodeOf(replica)) ?? diskOf(replica)) !== diskOf(replica);
 }
 
 /** A number of streams, and some of them. Those with the lowest ids are among these. */

@@ -121,7 +121,8 @@ export class DormantSweep {
     return this.#lacking;
   }
 
-  #isLive(replica: ReplicaId): boolean {
+  /** Whether the replica's node may be up, and has not reported another disk. */
+  isLive(replica: ReplicaId): boolean {
     return this.#up.has(nodeOf(replica)) && !this.#comparison.isReplaced(replica);
   }
 
@@ -129,7 +130,7 @@ export class DormantSweep {
     const { driver, streams } = this.#options;
     const { clock } = driver.options;
     this.#updatePeers();
-    this.nextLeader = nextLeaders((replica) => this.#isLive(replica));
+    this.nextLeader = nextLeaders((replica) => this.isLive(replica));
     if (!driver.dormancy.isAllowed || !streams.isCurrent()) return;
     const nowMs = clock.monotonicMs();
     this.#firstAtMs ??= nowMs;

@@ -252,7 +252,7 @@ describe("the cluster view", ifChromium, () => {
           await shows(fact(page, "Nodes up"), "1 of 4");
           await page.getByText("Unknown without a leader").waitFor();
         });
-        await prints(/, streams unknown\n.*\na +eu-west +voter +alive +0 +unknown /s);
+        await prints(/, streams unknown\n.*\na +eu-west +voter +alive +unknown +unknown /s);
       },
     );
 

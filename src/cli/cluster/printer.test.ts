@@ -37,9 +37,9 @@ test("the table tells a survivor from a voter on a new disk, and lists a voter t
   const text = statusText(assemble([response], []), 0);
   assert.match(text, /3 nodes, 3 voters/);
   assert.deepEqual(text.trim().split("\n").slice(-3), [
-    "a   -       voter  alive             0      16       -",
-    "b   -       voter  alive (new disk)  0      unknown  unknown",
-    "c   -       voter  not heard of      -      unknown  unknown",
+    "a   -       voter  alive             0        16       -",
+    "b   -       voter  alive (new disk)  unknown  unknown  unknown",
+    "c   -       voter  not heard of      -        unknown  unknown",
   ]);
 });
 

@@ -3,13 +3,13 @@
  * @module
  */
 
-import { counted, formatCount } from "../../base/units.ts";
+import { counted } from "../../base/units.ts";
 import { findingsOf, gossipState, observedState, stateName } from "../../cluster/diagnosis/findings.ts";
 import { type Overview, unlistedVoters } from "../../cluster/diagnosis/overview.ts";
 import {
-  holdsWords,
   lagReasonName,
   lagWords,
+  loadWords,
   roleName,
   roleWords,
   streamsWords,
@@ -42,8 +42,8 @@ export function statusText(overview: Overview, nowMs: number): string {
     server.region || "-",
     roleWords(server),
     observedState(overview, server, nowMs),
-    formatCount(server.leads),
-    holdsWords(overview, server),
+    loadWords(overview, server, "leads"),
+    loadWords(overview, server, "holds"),
     lagWords(overview, server),
   ]);
   for (const id of unlisted)

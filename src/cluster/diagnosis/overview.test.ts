@@ -10,7 +10,7 @@ import {
   ServerState,
 } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { assemble, type StatusResponse } from "./overview.ts";
-import { holdsWords, streamsWords } from "./words.ts";
+import { loadWords, streamsWords } from "./words.ts";
 
 type Init = MessageInitShape<typeof GetServersResponseSchema>;
 const answer = (cluster: Init["cluster"], ...servers: NonNullable<Init["servers"]>): StatusResponse =>
@@ -42,7 +42,10 @@ describe("assemble()", () => {
     );
     const wordsOf = (...responses: StatusResponse[]) => {
       const overview = assemble(responses, []);
-      return [streamsWords(overview.cluster), ...overview.servers.map((server) => holdsWords(overview, server))];
+      return [
+        streamsWords(overview.cluster),
+        ...overview.servers.map((server) => loadWords(overview, server, "holds")),
+      ];
     };
     assert.deepEqual(wordsOf(restarted, running), ["5 streams + 1 system", "6", "4"]);
     assert.deepEqual(wordsOf(restarted), ["streams unknown", "unknown", "unknown"]);

@@ -35,9 +35,9 @@ export function streamsWords({ streams, systemStreams, streamsUnknown }: StreamC
   return counted(streams, "stream") + (systemStreams > 0 ? ` + ${formatCount(systemStreams)} system` : "");
 }
 
-/** `holds` counts the streams that are placed on a node, which a new disk may not have. */
-export function holdsWords(overview: Overview, { id, holds }: Server): string {
-  return overview.cluster.streamsUnknown || isOnNewDisk(overview, id) ? "unknown" : formatCount(holds);
+/** The streams that a node leads or holds. Both numbers follow from the catalogue, which may describe an earlier disk. */
+export function loadWords(overview: Overview, server: Server, load: "leads" | "holds"): string {
+  return overview.cluster.streamsUnknown || isOnNewDisk(overview, server.id) ? "unknown" : formatCount(server[load]);
 }
 
 export function lagReasonName(reason: LagReason): string {

@@ -2,7 +2,7 @@ import { Layers, ServerOff } from "lucide-preact";
 import type { VNode } from "preact";
 import { formatBytes, formatCount, formatDuration } from "../../base/units.ts";
 import { isUp } from "../../cluster/diagnosis/findings.ts";
-import { holdsWords, isLagUnknown, lagWords } from "../../cluster/diagnosis/words.ts";
+import { isLagUnknown, lagWords, loadWords } from "../../cluster/diagnosis/words.ts";
 import { href } from "../core/route.ts";
 import { Card, Facts, Figures, Page } from "../ui/layout.tsx";
 import { Empty, Loaded, Notice } from "../ui/notice.tsx";
@@ -53,7 +53,7 @@ function Details({ snapshot, node }: { readonly snapshot: Snapshot; readonly nod
               Version: node.version || <None />,
               "API address": server.apiUrl ? <code>{server.apiUrl}</code> : <None />,
               "Peer address": server.peerAddress ? <code>{server.peerAddress}</code> : <None />,
-              Streams: `leads ${formatCount(node.leads)}, holds ${holdsWords(overview, server)}`,
+              Streams: `leads ${loadWords(overview, server, "leads")}, holds ${loadWords(overview, server, "holds")}`,
               Lag: server.lag ? lagWords(overview, server) : isCaughtUp ? "none" : <None />,
               Disk: <Disk usage={usage} />,
             }}

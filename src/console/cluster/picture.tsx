@@ -4,10 +4,10 @@
  */
 import { MapPin } from "lucide-preact";
 import type { VNode } from "preact";
-import { counted, formatBytes, formatCount } from "../../base/units.ts";
+import { counted, formatBytes } from "../../base/units.ts";
 import { isUp } from "../../cluster/diagnosis/findings.ts";
 import type { Overview } from "../../cluster/diagnosis/overview.ts";
-import { holdsWords, isLagUnknown, isStuck, lagReasonName } from "../../cluster/diagnosis/words.ts";
+import { isLagUnknown, isStuck, lagReasonName, loadWords } from "../../cluster/diagnosis/words.ts";
 import { href } from "../core/route.ts";
 import { Card } from "../ui/layout.tsx";
 import { Meter, None } from "../ui/values.tsx";
@@ -100,11 +100,11 @@ function NodeCard({ snapshot, node }: { readonly snapshot: Snapshot; readonly no
       <dl>
         <div>
           <dt>Leads</dt>
-          <dd>{formatCount(node.leads)}</dd>
+          <dd>{loadWords(overview, server, "leads")}</dd>
         </div>
         <div>
           <dt>Holds</dt>
-          <dd>{holdsWords(overview, server)}</dd>
+          <dd>{loadWords(overview, server, "holds")}</dd>
         </div>
         <div>
           <dt>Lag</dt>

@@ -53,7 +53,7 @@ test("status explains new disks on a majority, a wrong option, and a removed nod
         /Start b, c with the earlier data.*--alone --save-plan plan.json" on the most complete one \(still intact: a\)/,
       );
       assert.doesNotMatch(status, /peer port|cluster recover/);
-      assert.match(status, /^b .* \(new disk\) +\d+ +unknown /m);
+      assert.match(status, /^b .* \(new disk\) +unknown +unknown /m);
     }
 
     await cluster.end("SIGKILL", ["b", "c"]);

@@ -167,7 +167,7 @@ class ViewedNode {
     const route = (asking: Requester) =>
       new LeaderRoute({ ...context, peers: { ...context.peers, self: id } }, meta, asking);
     const queue = new WakeQueue({ driver, hasWork: () => false, canWake: () => false, wake: async () => {} });
-    const sweep = { nextLeader: () => undefined, lacking: () => new IdRows(), queue };
+    const sweep = { nextLeader: () => undefined, isLive: () => false, lacking: () => new IdRows(), queue };
     const census = new Census({ driver, streams, clock: systemClock, isStarting: () => false });
     this.cluster = new LocalView({
       newerClusterNodeIds: () => [],

@@ -156,3 +156,23 @@ longTest(
     for (const name of pairs) await appendValue(cluster.node("b"), name, "second", { expectedOffset: "1" });
   },
 );
+
+test("with new disks on a majority, no node stands in as the leader of a dormant stream", options, async (t) => {
+  const cluster = await filled(t);
+  const a = cluster.node("a");
+  await cluster.end("SIGTERM");
+  await cluster.start(voters);
+  await untilMetric(a, "tailrace_groups_dormant", names.length + 1);
+  await cluster.end("SIGKILL", ["b", "c"]);
+  for (const id of ["b", "c"]) {
+    fs.rmSync(cluster.node(id).data, { recursive: true });
+    cluster.node(id).start();
+  }
+  await untilPrints(a, ["cluster", "status"], /^b .* \(new disk\) .*\nc .* \(new disk\) /m);
+  await eventually(async () => {
+    const { servers, cluster: status } = await callRpc(a, "ClusterService/GetServers", { namesMax: 100 });
+    const leaderless = status.leaderlessStreams.map(({ name }: { name: string }) => name);
+    const led = servers.flatMap(({ leadsStreams = [] }) => leadsStreams);
+    assert.deepEqual({ leaderless, led }, { leaderless: ["_meta", ...names, "empty"], led: [] });
+  });
+});

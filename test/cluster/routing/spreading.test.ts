@@ -15,7 +15,11 @@ import { eventually } from "../../support/eventually.ts";
 import { type GuideCluster, startGuideCluster } from "../../support/guide-cluster.ts";
 import { until } from "../../support/until.ts";
 
+/** The address of each stream's leader, by its name. */
+type Leaders = ReadonlyMap<string, string>;
+
 const timeout = 180_000;
+const roundsMax = 5;
 /** With one copy, a stream has no elections, and only that node serves it without a detour. */
 const settings = { codec: text, replicationFactor: 1, writerTimeoutMs: 600_000 };
 let guide: GuideCluster;
@@ -89,25 +93,22 @@ async function leaderOf(name: string): Promise<string> {
   assert.fail(`${name} has no leader`);
 }
 
-test("one backend spreads its streams, and its calls and a page's tails reach their nodes", { timeout }, async (t) => {
+test("one backend spreads its streams, and its calls and a page's tails reach their nodes", { timeout }, async () => {
   const { urls } = guide.cluster;
   const key = fs.readFileSync(path.join(folder, "keys/service.key"), "utf8");
   const scope = [{ allow: ["create", "configure", "append", "view"] as const, patterns: ["answers/*"] }];
   const token = await signToken({ key, subject: "app", scope, lifetimeMs: timeout });
   await using backend = await recorded(urls, token);
   await using other = connect(guide.cluster.node(0).url, { token: guide.backendToken });
-  const leaders = new Map<string, string>();
-  const calledAt = (last: Map<string, string>, method: string) =>
-    new Map([...leaders.keys()].map((name) => [name, last.get(`${method} ${name}`)]));
   let created = 0;
-  // A new leader of the cluster spreads the existing streams.
+  const calledAt = (last: Map<string, string>, method: string, leaders: Leaders) =>
+    new Map([...leaders.keys()].map((name) => [name, last.get(`${method} ${name}`)]));
   const moves = () => guide.total("tailrace_replicas_left_total");
-  let movesBefore = 0;
-  const unlessMoved = (holds: () => boolean | Promise<boolean>) =>
-    until(async () => (await holds()) || (await moves()) > movesBefore);
-  await eventually(async () => {
-    leaders.clear();
-    movesBefore = await moves();
+
+  /** Writes to new streams until each node leads one. */
+  async function write() {
+    const leaders = new Map<string, string>();
+    const movesBefore = await moves();
     for (let at = 0; at < 4 || new Set(leaders.values()).size < 4; at++) {
       assert.ok(at < 80, "some node leads no stream");
       const name = `answers/${created++}`;
@@ -117,30 +118,50 @@ test("one backend spreads its streams, and its calls and a page's tails reach th
       await backend.client.stream(name, settings).append("token");
       await backend.client.services.streams.keepAlive({ name });
     }
-    assert.deepEqual(calledAt(backend.last, "Append"), leaders);
-    assert.deepEqual(calledAt(backend.last, "KeepAlive"), leaders);
-    assert.ok(new Set([...calledAt(backend.last, "CreateStream").values()].filter(Boolean)).size > 1);
-  });
-  const names = [...leaders.keys()];
-
-  Object.defineProperty(globalThis.navigator, "onLine", { value: true, configurable: true });
-  t.after(() => Reflect.deleteProperty(globalThis.navigator, "onLine"));
-  await using page = await recorded(urls.toReversed(), token);
-  for (const name of names) {
-    await unlessMoved(async () => {
-      await page.client.services.log.read({ stream: name });
-      return page.last.get(`Read ${name}`) === leaders.get(name);
-    });
+    assert.deepEqual(calledAt(backend.last, "Append", leaders), leaders);
+    assert.deepEqual(calledAt(backend.last, "KeepAlive", leaders), leaders);
+    assert.ok(new Set([...calledAt(backend.last, "CreateStream", leaders).values()].filter(Boolean)).size > 1);
+    return { leaders, movesBefore };
   }
-  const reading = names.map(async (name) => {
-    const values: string[] = [];
-    for await (const { value } of page.client.stream(name, settings).read({ follow: true })) values.push(value);
-    assert.deepEqual(values, ["x", "token"]);
-  });
-  await unlessMoved(() => names.every((name) => page.last.get(`Tail ${name}`) === leaders.get(name)));
-  for (const name of names) await backend.client.services.streams.closeStream({ name });
-  await unlessMoved(() => isDeepStrictEqual(calledAt(backend.last, "CloseStream"), leaders));
-  await Promise.all(reading);
+
+  /** Reads and closes the streams, and returns where the calls went. It stops waiting for them once a replica has moved. */
+  async function readAndClose(leaders: Leaders, movesBefore: number) {
+    const unlessMoved = (holds: () => boolean | Promise<boolean>) =>
+      until(async () => (await holds()) || (await moves()) > movesBefore);
+    const names = [...leaders.keys()];
+    Object.defineProperty(globalThis.navigator, "onLine", { value: true, configurable: true });
+    using _ = { [Symbol.dispose]: () => void Reflect.deleteProperty(globalThis.navigator, "onLine") };
+    await using page = await recorded(urls.toReversed(), token);
+    for (const name of names) {
+      await unlessMoved(async () => {
+        await page.client.services.log.read({ stream: name });
+        return page.last.get(`Read ${name}`) === leaders.get(name);
+      });
+    }
+    const reads = calledAt(page.last, "Read", leaders);
+    const reading = names.map(async (name) => {
+      const values: string[] = [];
+      for await (const { value } of page.client.stream(name, settings).read({ follow: true })) values.push(value);
+      assert.deepEqual(values, ["x", "token"]);
+    });
+    await unlessMoved(() => isDeepStrictEqual(calledAt(page.last, "Tail", leaders), leaders));
+    const tails = calledAt(page.last, "Tail", leaders);
+    for (const name of names) await backend.client.services.streams.closeStream({ name });
+    const closes = calledAt(backend.last, "CloseStream", leaders);
+    await unlessMoved(() => isDeepStrictEqual(closes, leaders));
+    await Promise.all(reading);
+    return { reads, tails, closes };
+  }
+
+  // A new leader of the cluster spreads the existing streams. A round that such a move has spoiled is repeated.
+  for (let round = 1; ; round++) {
+    const { leaders, movesBefore } = await eventually(write);
+    const called = await readAndClose(leaders, movesBefore);
+    const expected = { reads: leaders, tails: leaders, closes: leaders };
+    if (round < roundsMax && !isDeepStrictEqual(called, expected) && (await moves()) > movesBefore) continue;
+    assert.deepEqual(called, expected);
+    return;
+  }
 });
 
 test("a reader is referred only to nodes that it knows", { timeout }, async () => {

@@ -1,16 +1,10 @@
 /**
- * Sets and maps of the catalogue that may hold every stream, and so keep rows of numbers instead of objects. They
+ * Maps of the catalogue that may hold every stream, and so keep rows of numbers instead of objects. They
  * iterate in the order of their ids, and may change meanwhile.
  * @module
  */
 import { IdRows } from "../base/id-rows.ts";
 import { hashOf } from "./name-index.ts";
-
-export class IdSet extends IdRows {
-  *values(): SetIterator<number> {
-    for (const id of this) yield id;
-  }
-}
 
 type Ids = Pick<IdRows, "size" | "has"> & Iterable<number>;
 

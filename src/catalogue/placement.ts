@@ -5,7 +5,7 @@
 import { IdRows } from "../base/id-rows.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import { placementText } from "../wire/compact-streams.ts";
-import { IdMap, IdSet } from "./id-collections.ts";
+import { IdMap } from "./id-collections.ts";
 
 export type PlacementView = Readonly<Omit<PlacementIndex, "count" | "mark" | "unmark">>;
 
@@ -15,7 +15,7 @@ export class PlacementIndex {
   /** The placements that are in use, and how many streams have each. */
   readonly sets = new Map<string, { readonly nodes: readonly string[]; streams: number }>();
   /** The ids of the streams whose deletion has started. */
-  readonly deleting = new IdSet();
+  readonly deleting = new IdRows();
   readonly #marks = new IdRows("version");
   /**
    * The streams whose replication factor must be polled, by id. The value changes whenever a change of the factor is

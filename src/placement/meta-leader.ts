@@ -285,7 +285,7 @@ export class MetaLeader {
     for (let left = catalogue.placement.deleting.size; left > 0 && this.#deletions.size < deletionsMax; left--) {
       let id = this.#rotation?.next().value;
       if (id === undefined) {
-        this.#rotation = catalogue.placement.deleting.values();
+        this.#rotation = catalogue.placement.deleting[Symbol.iterator]();
         id = this.#rotation.next().value;
       }
       const stream = id === undefined ? undefined : catalogue.stream(id);

@@ -9,6 +9,7 @@ import { tlsProblem } from "../../base/http2-errors.ts";
 import { stalenessOf } from "../../client/common/errors.ts";
 import { whenAdmitted } from "../../client/common/retry.ts";
 import { type NodeClient, type RequestError, toRequestError } from "../../client/index.ts";
+import { coversStream } from "../../model/stream-pattern.ts";
 import { Consistency } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { mayHaveToken, tokenInFile, tokenOf } from "../common/bearer-token.ts";
@@ -66,7 +67,7 @@ export class Side {
       error instanceof SideError && error.failure.code === Code.Unimplemented ? undefined : Promise.reject(error),
     );
     if (caller === undefined || caller.permissionsIncomplete) return undefined;
-    const covers = (pattern: string) => pattern.endsWith("*") && prefix.startsWith(pattern.slice(0, -1));
+    const covers = (pattern: string) => coversStream(pattern, `${prefix}*`);
     return caller.permissions.some(({ operation, streams }) => /^(view|read)$/.test(operation) && streams.some(covers));
   }
 

@@ -4,8 +4,7 @@
  * Each copy of a stream reports its size, and one report counts: that of the latest leader, or else of the longest log.
  * @module
  */
-import { PackedRows } from "../../base/packed-rows.ts";
-import { writeVarint } from "../../base/varint.ts";
+import { NumberRows } from "../../base/number-rows.ts";
 
 /** The part of `CopyFacts` that quotas use. */
 export interface Copy {
@@ -106,30 +105,26 @@ export function firstSize(id: number, copy: Copy | undefined): StreamSize {
 
 /** The sizes of the streams without pending appends. */
 export class SizeRows {
-  readonly #rows = new PackedRows();
-  readonly #body = new Uint8Array(64);
+  readonly #rows = new NumberRows();
 
   get(id: number): StreamSize | undefined {
     const row = this.#rows.get(id);
     if (row === undefined) return undefined;
+    const [first = 0, bytes = 0, endIndex = 0, minEndIndex = 0, term = 0, storedBytes = 0, commitIndex = 0] = row;
     const size = new StreamSize(id);
-    const first = row.number();
     size.isCounted = first % 2 === 1;
     size.node = first >> 1;
-    size.bytes = row.number();
-    size.endIndex = row.number();
-    size.minEndIndex = row.number();
-    size.term = row.number();
-    size.storedBytes = size.ownBytes = row.number();
-    size.commitIndex = size.ownEndIndex = row.number();
+    size.bytes = bytes;
+    size.endIndex = endIndex;
+    size.minEndIndex = minEndIndex;
+    size.term = term;
+    size.storedBytes = size.ownBytes = storedBytes;
+    size.commitIndex = size.ownEndIndex = commitIndex;
     return size;
   }
 
   set({ id, isCounted, node, bytes, endIndex, minEndIndex, term, storedBytes, commitIndex }: StreamSize): void {
-    let end = 0;
-    for (const value of [2 * node + Number(isCounted), bytes, endIndex, minEndIndex, term, storedBytes, commitIndex])
-      end = writeVarint(value, this.#body, end);
-    this.#rows.set(id, this.#body.subarray(0, end));
+    this.#rows.set(id, [2 * node + Number(isCounted), bytes, endIndex, minEndIndex, term, storedBytes, commitIndex]);
   }
 
   delete(id: number): void {

@@ -76,7 +76,6 @@ class MissingStream implements TailStream {
 
   #exists(): boolean {
     const state = this.#tail.api.state();
-    const { stream: prefix } = this.#request;
-    return state.kind === "serving" && state.streams.list({ prefix, limit: 1 }).streams[0]?.name === prefix;
+    return state.kind === "serving" && state.streams.has(this.#request.stream);
   }
 }

@@ -22,8 +22,8 @@ export const recordBytes = 100;
 const recordsPerIdleStream = 3;
 const streamsPerUser = 20;
 const idleTtlS = 365n * 86_400n;
-/** Concurrent creations share their commits. */
-const fillsInFlight = 512;
+/** Concurrent creations share their commits. With many more, nodes that share two cores hold needless elections. */
+const fillsInFlight = 96;
 const sampleMax = 10_000;
 const readsInFlight = 64;
 const retryMs = 20;

@@ -317,6 +317,15 @@ describe("a deleted packed log", () => {
     assert.deepEqual([...(await machine.open()).folder.groups()], [1]);
   });
 
+  packed("keeps its unflushed batches over a snapshot, if it was created again", async (machine) => {
+    const { folder } = await withPackedLog(machine);
+    await folder.remove(1);
+    await append(create(folder, 1).log, "b");
+    await folder.close();
+    await machine.open();
+    assert.deepEqual(await labels((await afterPowerCut(machine)).log), ["b"]);
+  });
+
   packed("can be created and packed again", async (machine) => {
     const { folder } = await withPackedLog(machine);
     await folder.remove(1);

@@ -88,6 +88,8 @@ export class JournalReplay {
       if (kind === RecordKind.gone) this.gone.add(group);
       // rule creation-cancels-gone: otherwise a log that was created again would lose its row and its folder
       if (kind === RecordKind.made || kind === RecordKind.state || kind === RecordKind.packed) this.gone.delete(group);
+      // rule snapshot-gone-spares-log: the group may have been created again, and its state would lack its unflushed batches
+      if (kind === RecordKind.gone && named) continue;
       if (kind === RecordKind.made) this.#made(record);
       else if (kind === RecordKind.state) this.#state(record);
       else if (kind === RecordKind.table) this.table = readTableRecord(record.body);

@@ -129,6 +129,12 @@ export const log: Mutants = {
       fails: "test/sim/executions-packing.quick.test.ts > can be created and packed again",
     },
     {
+      broken: "a snapshot drops the batches of a log that was created again",
+      rule: "snapshot-gone-spares-log",
+      instead: "",
+      fails: "test/sim/executions-packing.quick.test.ts > keeps its unflushed batches",
+    },
+    {
       broken: "a node starts with a corrupt table",
       rule: "corrupt-table-stops-start",
       instead: "",

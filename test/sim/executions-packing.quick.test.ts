@@ -318,7 +318,8 @@ describe("a deleted packed log", () => {
   });
 
   packed("keeps its unflushed batches over a snapshot, if it was created again", async (machine) => {
-    const { folder } = await withPackedLog(machine);
+    await withPackedLog(machine);
+    const { folder } = await afterPowerCut(machine);
     await folder.remove(1);
     await append(create(folder, 1).log, "b");
     await folder.close();

@@ -38,7 +38,7 @@ export class LogLoad {
   /** Purges the journal beside the other work. Afterwards it must have no batch of the groups that were gone before. */
   async #purge(): Promise<void> {
     const { world, folder, hasFailed } = this.#context;
-    const gone = new Set([...groupsAt(world, "gone")].map(({ group }) => group));
+    const models = [...groupsAt(world, "gone")];
     world.trace?.("purge the journal");
     try {
       await folder.purgeJournal();
@@ -49,6 +49,8 @@ export class LogLoad {
     }
     if (hasFailed()) return;
     world.disk.count("journal purged");
+    // A group may have been created again meanwhile.
+    const gone = new Set(models.flatMap((model) => (world.groups.get(model.group) === model ? model.group : [])));
     if (gone.size > 0) checkPurged(world, gone);
   }
 
@@ -195,8 +197,9 @@ export class LogLoad {
   #create(random: SimRandom): void {
     const { world, clock, folder } = this.#context;
     const { groups, hash, trace, plan } = world;
-    world.lastGroup += 1;
-    const group = world.lastGroup;
+    // A replica may move away and back, while the table still has its former row.
+    const former = [...groups.values()].findLast(({ stage }) => stage === "gone");
+    const group = former && plan.releases !== undefined && random.chance(0.5) ? former.group : ++world.lastGroup;
     const firstState = checkpointState(noFold, group, random.between(0, 1500));
     const startOffset = random.pick([0, 0, 5, 2 ** 40]);
     const note = random.bytes(random.between(0, 40));

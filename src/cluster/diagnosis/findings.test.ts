@@ -553,6 +553,12 @@ const cases: readonly Case[] = [
     ],
   },
   {
+    name: "at the limit of a node's room",
+    cluster: { streams: 10_662n, streamsMax: 10_354n },
+    nodes: { b: { notices: [noticeOf({ kind: "streams_room", what: "inodes are short", todo: "Enlarge it" })] } },
+    expected: ["warning: On node b, inodes are short | Enlarge it"],
+  },
+  {
     name: "nodes that report security notices",
     nodes: {
       a: { notices: [noticeOf({ what: "it expires", todo: "Renew it" })] },

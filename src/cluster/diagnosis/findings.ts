@@ -454,8 +454,10 @@ function underReplicated({ cluster }: Overview): Finding[] {
   ];
 }
 
-function streamCount({ cluster: { streams, streamsMax } }: Overview): Finding[] {
+function streamCount({ cluster: { streams, streamsMax }, servers }: Overview): Finding[] {
   if (streamsMax === 0n || Number(streams) <= streamsWarningShare * Number(streamsMax)) return [];
+  // Then the limit is a node's room, not the setting, and that node's notice has the remedy.
+  if (servers.some(({ notices }) => notices.some(({ kind }) => kind === "streams_room"))) return [];
   const effect = `${streams < streamsMax ? "soon " : ""}no stream can be created`;
   const what = `The cluster has ${counted(streams, "stream")}, and streams_max is ${formatCount(streamsMax)}: ${effect}`;
   return [warning(what, streamsMaxHint(Number(streamsMax)))];

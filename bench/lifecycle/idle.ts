@@ -395,7 +395,7 @@ async function restore(run: Run): Promise<void> {
     await restored.spawned(async (nodes) => {
       run.say("start after the restore", `ready after ${inS(await timeOf(() => firstOf(nodes).ready()))}`);
       await saySample(run, firstOf(nodes), "restore");
-      sayMemory(run, nodes, "after the restore and the sample");
+      sayMemory({ ...run, full: restored }, nodes, "after the restore and the sample");
     });
   } finally {
     fs.rmSync(restored.folder, { recursive: true });

@@ -7,6 +7,7 @@ import * as path from "node:path";
 import { after, before, describe, test } from "node:test";
 import { getRequestListener } from "@hono/node-server";
 import { Hono } from "hono";
+import { mount } from "hono/mount";
 import { pino } from "pino";
 import { createNode, type TailraceNode } from "../src/node.ts";
 import { audience, Credentials, issuer, storePolicy } from "./protocols/support/secured-node.ts";
@@ -122,7 +123,7 @@ for (const { name, app } of mounts) {
 }
 
 test("routes below a path have the same checks", async () => {
-  const apps = [new Hono().route("/log", node.app), new Hono().mount("/log", node.app.fetch)];
+  const apps = [new Hono().route("/log", node.app), new Hono().all("/log/*", mount(node.app.fetch))];
   for (const app of apps) {
     for (const { path, init, statuses } of Object.values(requests)) {
       for (const [at, headers] of Object.values(callers).entries()) {

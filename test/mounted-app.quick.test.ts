@@ -1,13 +1,17 @@
 /** The node's routes, mounted in another server. */
 import assert from "node:assert/strict";
+import * as fs from "node:fs";
 import * as http from "node:http";
 import * as http2 from "node:http2";
 import type { AddressInfo } from "node:net";
+import * as path from "node:path";
 import { after, test } from "node:test";
+import { fileURLToPath } from "node:url";
 import { createClient } from "@connectrpc/connect";
 import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
 import { getRequestListener } from "@hono/node-server";
 import { Hono } from "hono";
+import { mount } from "hono/mount";
 import { pino } from "pino";
 import { createNode, type NodeOptions } from "../src/node.ts";
 import { LogService } from "../src/wire/gen/tailrace/v1/log_pb.ts";
@@ -45,11 +49,21 @@ test("a server of @hono/node-server serves REST and RPCs", async () => {
 
 const plain = { headers: { accept: "text/plain" } };
 
+/** Hono as a host server loads it if its version differs from the node's. */
+async function otherCopyOfHono(): Promise<typeof Hono> {
+  const folder = path.join(temporaryFolder(), "hono");
+  const filter = (file: string) => !/\.d\.ts$|dist.(adapter|jsx|middleware)$/.test(file);
+  fs.cpSync(fileURLToPath(new URL("../node_modules/hono", import.meta.url)), folder, { recursive: true, filter });
+  return (await import(path.join(folder, "dist", "index.js"))).Hono;
+}
+const OtherHono = await otherCopyOfHono();
+
 const mounts = {
   "at the root": { prefix: "", app: new Hono().route("/", node.app) },
   "below a prefix": { prefix: "/a/log", app: new Hono().basePath("/a").route("/log", node.app) },
   "below a parameter": { prefix: "/caf%C3%A9/log", app: new Hono().route("/:shop/log", node.app) },
-  "as a function": { prefix: "/log", app: new Hono().mount("/log", node.app.fetch) },
+  "in another copy of Hono": { prefix: "/log", app: new OtherHono().route("/log", node.app) },
+  "as a function": { prefix: "/log", app: new Hono().all("/log/*", mount(node.app.fetch)) },
 };
 for (const [name, { prefix, app }] of Object.entries(mounts)) {
   test(`mounted ${name}, it serves REST and RPCs in any server`, async () => {

@@ -116,7 +116,7 @@ describe("following while it is appended", () => {
 /** Lines as `tailrace append` understands them. */
 function linesOf(bytes: Buffer): Buffer[] {
   const lines: Buffer[] = [];
-  for (let start = 0; start < bytes.length; ) {
+  for (let start = 0; start < bytes.length;) {
     const newline = bytes.indexOf(10, start);
     const end = newline < 0 ? bytes.length : newline;
     lines.push(bytes.subarray(start, end));

@@ -40,7 +40,7 @@ async function search(running: Running, { from, factor }: typeof coarse, seconds
       );
       return isDelivered && rejections.length === 0 && p99Ms < delayMaxMs;
     };
-    for (let count = from; (await carries(count)) || (await carries(count)); ) {
+    for (let count = from; (await carries(count)) || (await carries(count));) {
       passed = count;
       count = Math.ceil(count * factor);
       await answers.growTo(count, 500 * seconds);

@@ -53,7 +53,7 @@ export async function measureRestart(
 /** The number of streams that a node leads, once that number is stable. */
 async function stableLeadCount({ client, close }: Connection, name: string): Promise<number> {
   let before = -1;
-  for (const sinceMs = performance.now(); performance.now() - sinceMs < settleMaxMs; ) {
+  for (const sinceMs = performance.now(); performance.now() - sinceMs < settleMaxMs;) {
     const { servers } = await client.cluster.getServers({});
     const leads = Number(servers.find(({ id }) => id === name)?.leads ?? 0n);
     if (leads === before) break;

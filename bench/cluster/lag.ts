@@ -13,7 +13,7 @@ export async function measureLag(leader: ClusterNode, follower: ClusterNode, str
     const acknowledgedMs: number[] = [];
     const seenMs: number[] = [];
     const reading = (async () => {
-      for (let next = first; seenMs.length < samples; ) {
+      for (let next = first; seenMs.length < samples;) {
         const answer = await reader.client.log.read({
           ...{ stream, start: { at: { case: "offset", value: next } }, waitMs: 5_000 },
         });

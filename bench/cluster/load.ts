@@ -22,7 +22,7 @@ export async function measure(
   const beginMs = performance.now() + warmMs;
   const endMs = beginMs + measuredMs;
   const work = async (_: unknown, worker: number) => {
-    for (let sinceMs = performance.now(); sinceMs < endMs; ) {
+    for (let sinceMs = performance.now(); sinceMs < endMs;) {
       await call(worker);
       const nowMs = performance.now();
       if (nowMs >= beginMs && nowMs < endMs) times.push(nowMs - sinceMs);

@@ -89,7 +89,7 @@ export async function compareWorkers(folder: string, programs: FoundPrograms, ro
 async function drain(queue: Queue, { streams, recordsPerStream }: Backlog, seconds: number): Promise<number[]> {
   const cpuOfServersS = () => queue.pids.reduce((sum: number, pid) => sum + cpuS(pid), 0);
   const total = { records: 0, ms: 0, cpuS: 0 };
-  for (const endMs = performance.now() + 1_000 * seconds; total.records === 0 || performance.now() < endMs; ) {
+  for (const endMs = performance.now() + 1_000 * seconds; total.records === 0 || performance.now() < endMs;) {
     let next = 0;
     const fill = async () => {
       while (next < streams) await queue.append(next++, recordsPerStream);

@@ -247,8 +247,8 @@ describe("explain()", () => {
   });
 });
 
-test("decisions match a reference implementation, before and after a policy change", () => {
-  fc.assert(
+test("decisions match a reference implementation, before and after a policy change", async () => {
+  await fc.assert(
     fc.property(policies, policies, fc.array(requests, { minLength: 1, maxLength: 20 }), (first, second, asked) => {
       for (const policy of [first, second, first]) {
         const access = new Access(parsePolicy(formatPolicy(policy)));
@@ -263,11 +263,11 @@ test("decisions match a reference implementation, before and after a policy chan
   );
 });
 
-test("the rights of a subject cover exactly the requests that are allowed", () => {
+test("the rights of a subject cover exactly the requests that are allowed", async () => {
   const blocks = fc.subarray(["cert:bob", "token:12", "cert:al*"], { maxLength: 1 });
   const covers = (rights: Rights, operation: Operation, stream = "") =>
     rights.get(operation)?.some((pattern) => coversStream(pattern, stream)) ?? false;
-  fc.assert(
+  await fc.assert(
     fc.property(policies, blocks, policies, requests, (policy, blocked, next, { subject }) => {
       const [access, nextAccess] = [new Access({ ...policy, blocked }), new Access(next)];
       const rights = access.rightsOf(subject);

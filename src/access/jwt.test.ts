@@ -162,9 +162,7 @@ describe("a JWT", () => {
         fc.string(),
         fc.array(part, { minLength: 1, maxLength: 5 }).map((parts) => parts.join(".")),
       );
-      await fc.assert(
-        fc.asyncProperty(text, async (token) => await assert.rejects(verifier.verify(token), TokenError)),
-      );
+      await fc.assert(fc.property(text, async (token) => await assert.rejects(verifier.verify(token), TokenError)));
     });
   });
 });

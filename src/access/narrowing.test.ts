@@ -27,7 +27,7 @@ function assertNoMore(access: Access, derived: Subject, origin: Subject): void {
   }
 }
 
-test("a renewed call may do no more than either token, settings included", () => {
+test("a renewed call may do no more than either token, settings included", async () => {
   const property = fc.property(policies, scopes, scopes, (access, one, other) => {
     const [first, next] = [
       { ...user, scope: one },
@@ -35,10 +35,10 @@ test("a renewed call may do no more than either token, settings included", () =>
     ];
     for (const origin of [first, next]) assertNoMore(access, narrowedTo(first, next) ?? assert.fail(), origin);
   });
-  fc.assert(property, runs);
+  await fc.assert(property, runs);
 });
 
-test("an access token keeps its operations, and may do no more than its creator, settings included", () => {
+test("an access token keeps its operations, and may do no more than its creator, settings included", async () => {
   const property = fc.property(policies, scopes, entries, (access, scope, limits) => {
     const requests = limits.operations.flatMap((each) => limits.streams.map((pattern) => [each, pattern] as const));
     fc.pre(requests.every((request) => isInScope(scope, ...request)));
@@ -46,5 +46,5 @@ test("an access token keeps its operations, and may do no more than its creator,
     assertNoMore(access, token, { ...user, scope });
     assert.ok(requests.every((request) => isWithin(token, ...request)));
   });
-  fc.assert(property, runs);
+  await fc.assert(property, runs);
 });

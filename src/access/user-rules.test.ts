@@ -39,7 +39,7 @@ describe("no two users reach each other's streams", () => {
     fc.string({ unit: "binary", maxLength: 5 }),
   );
 
-  test("whatever their names", () => {
+  test("whatever their names", async () => {
     const allow = streamOperations;
     const access = accessOf(
       rule("users/{sub}/*", { allow }),
@@ -66,10 +66,10 @@ describe("no two users reach each other's streams", () => {
         }
       }
     };
-    fc.assert(fc.property(names, names, fc.constantFrom(...allow), check), { numRuns: 150 });
+    await fc.assert(fc.property(names, names, fc.constantFrom(...allow), check), { numRuns: 150 });
   });
 
-  test("under any two rules that are accepted without consent", () => {
+  test("under any two rules that are accepted without consent", async () => {
     const templates = fc
       .tuple(
         fc.array(fc.constantFrom("x", "y", "{sub}", "{claim.org}"), { minLength: 1, maxLength: 3 }),
@@ -98,7 +98,7 @@ describe("no two users reach each other's streams", () => {
         }
       }
     };
-    fc.assert(fc.property(templates, templates, fc.constantFrom({}, ofB), check), { numRuns: 500 });
+    await fc.assert(fc.property(templates, templates, fc.constantFrom({}, ofB), check), { numRuns: 500 });
     assert.ok(accepted > 100);
   });
 });

@@ -63,7 +63,7 @@ export class Bucket implements OpenStore {
 
   async *scan(folder: string): AsyncIterable<readonly Listed[]> {
     const { prefix } = this.#address;
-    for (let token: string | undefined; ; ) {
+    for (let token: string | undefined; ;) {
       const from = token === undefined ? "" : `continuation-token=${escaped(token)}&`;
       const response = await this.#request("GET", `?${from}list-type=2&prefix=${escaped(prefix + folder)}`);
       const page = new TextDecoder().decode(response.body);

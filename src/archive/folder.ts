@@ -96,7 +96,7 @@ export class Folder implements OpenStore {
     const handle = await this.#attempt("list", folder, (at) => fs.opendir(at).catch(this.#ifMissing));
     if (handle === undefined) return;
     try {
-      for (let isAtEnd = false; !isAtEnd; ) {
+      for (let isAtEnd = false; !isAtEnd;) {
         const names = (await this.#attempt("list", folder, () => nextNames(handle).catch(this.#ifMissing))) ?? [];
         isAtEnd = names.length < entriesAtOnce;
         const keys = names.map((name) => folder + name);

@@ -134,7 +134,7 @@ export function* validBatches(
   bytes: Uint8Array,
 ): Generator<StoredBatch> {
   let nextIndex = startIndex;
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const rest = bytes.subarray(at);
     const header = readHeader(rest, streamId, systemHash);
     if (header === undefined || header.index < nextIndex || header.index >= endIndex) {

@@ -135,7 +135,7 @@ export class LogCopier {
 
   #chain({ id, startIndex, endIndex }: LogRange, previous: Piece | undefined): Piece[] {
     const pieces: Piece[] = [];
-    for (let last = previous; ; ) {
+    for (let last = previous; ;) {
       const [index, digest] = [last?.endIndex ?? startIndex, last?.endDigest];
       const fits = (piece: Piece) =>
         piece.endIndex > index && piece.endIndex <= endIndex && (digest?.startsWith(piece.startDigest) ?? true);
@@ -166,7 +166,7 @@ export class LogCopier {
       this.#stored.at(id, index).some(({ startDigest }) => hex(digest).startsWith(startDigest));
     const parts: Uint8Array[] = [];
     let [start, end, bytes] = [after, after, 0];
-    for (let isOver = false; !isOver || start === undefined || end === undefined; ) {
+    for (let isOver = false; !isOver || start === undefined || end === undefined;) {
       const run = await this.#source.batches(range, { startIndex: end?.index ?? wanted.startIndex, endIndex }, end);
       start ??= run.start;
       for (const batch of run.batches) {

@@ -34,7 +34,7 @@ export function extensionItems(certificate: Uint8Array, id: string): DerElement[
 
 export function elementsOf(bytes: Uint8Array = new Uint8Array(0)): DerElement[] {
   const elements: DerElement[] = [];
-  for (let at = 0; at + 2 <= bytes.length; ) {
+  for (let at = 0; at + 2 <= bytes.length;) {
     const tag = bytes[at++] ?? 0;
     let length = bytes[at++] ?? 0;
     if (length > 0x7f) {

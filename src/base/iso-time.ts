@@ -9,8 +9,7 @@
  * does not exist".
  */
 export type IsoTime =
-  | { readonly micros: number; readonly hasZone: boolean; readonly fault?: undefined }
-  | { readonly fault: string };
+  { readonly micros: number; readonly hasZone: boolean; readonly fault?: undefined } | { readonly fault: string };
 
 const pattern =
   /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(?::(\d\d)(?:[.,](\d{1,9}))?)?)?(?:Z|([+-])([01]\d|2[0-3])(?::?([0-5]\d)|(?<=:.*)))?$/i;

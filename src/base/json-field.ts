@@ -110,7 +110,7 @@ function stringEnd(json: Uint8Array, start: number): number {
 /** The position after the value of an object's field, or -1. At `start`, the value has `open` open brackets. */
 function valueEnd(json: Uint8Array, start: number, open = 0): number {
   let depth = open;
-  for (let at = start; at >= 0 && at < json.length; ) {
+  for (let at = start; at >= 0 && at < json.length;) {
     const byte = json[at];
     if (depth === 0 && (byte === comma || byte === closeBrace || isJsonSpace(byte))) return at;
     if (byte === openBrace || byte === openBracket) depth++;

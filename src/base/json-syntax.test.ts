@@ -20,9 +20,9 @@ test("an error has its line and column", () => {
   }
 });
 
-test("exactly the texts that JSON.parse rejects have an error", () => {
+test("exactly the texts that JSON.parse rejects have an error", async () => {
   const inserted = fc.constantFrom("", ...'{}[]",:\\0-.e \n\tu');
-  fc.assert(
+  await fc.assert(
     fc.property(fc.json(), fc.nat(), fc.nat(1), inserted, (json, position, removed, character) => {
       const at = position % json.length;
       const text = json.slice(0, at) + character + json.slice(at + removed);
@@ -33,9 +33,9 @@ test("exactly the texts that JSON.parse rejects have an error", () => {
   );
 });
 
-test("a value is checked within its bounds, and must be UTF-8", () => {
+test("a value is checked within its bounds, and must be UTF-8", async () => {
   const byte = fc.constantFrom(0x61, 0x80, 0x8f, 0x90, 0x9f, 0xa0, 0xbf, 0xc1, 0xc2, 0xe0, 0xed, 0xf0, 0xf4, 0xf5);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(byte, { maxLength: 4 }), (text) => {
       assert.equal(isJson(Uint8Array.of(1, 0x22, ...text, 0x22, 1), 1, text.length + 3), isUtf8(Uint8Array.from(text)));
     }),

@@ -33,8 +33,8 @@ function plain({ name, startOffset, checkpoint }: StoredCreation): StoredCreatio
 const history = fc.array(fc.record({ change, micros: time }), { maxLength: 40, size: "max" });
 
 describe("the catalogue in a checkpoint", () => {
-  test("is read back as it was, and is never larger than its size says, in both forms", () => {
-    fc.assert(
+  test("is read back as it was, and is never larger than its size says, in both forms", async () => {
+    await fc.assert(
       fc.property(history, (changes) => {
         const catalogue = catalogueOf([]);
         for (const [at, { change, micros }] of changes.entries()) {
@@ -50,8 +50,8 @@ describe("the catalogue in a checkpoint", () => {
     );
   });
 
-  test("includes uncommitted changes", () => {
-    fc.assert(
+  test("includes uncommitted changes", async () => {
+    await fc.assert(
       fc.property(history, fc.nat(40), (changes, committed) => {
         const catalogue = catalogueOf([]);
         for (const [at, { change, micros }] of changes.entries()) catalogue.add({ index: at + 1, micros, change });
@@ -127,9 +127,9 @@ describe("the entries in memory", () => {
     assert.equal(catalogue.streamBytes, streamBytes);
   });
 
-  test("are found by name and in the order of their names, whatever was created and deleted", () => {
+  test("are found by name and in the order of their names, whatever was created and deleted", async () => {
     const steps = fc.array(fc.tuple(fc.stringMatching(/^[a-h]{1,4}$/), fc.nat(3)), { minLength: 600, maxLength: 900 });
-    fc.assert(
+    await fc.assert(
       fc.property(steps, fc.stringMatching(/^[a-h]{0,3}$/), (steps, start) => {
         const [catalogue, ids] = [catalogueOf([]), new Map<string, number>()];
         for (const [name, kind] of steps) {
@@ -162,8 +162,8 @@ describe("the entries in memory", () => {
     assert.equal(catalogue.streamBytes, catalogueOf([], ["many_streams"]).streamBytes);
   });
 
-  test("become those of a later checkpoint, with events only for those that differ", () => {
-    fc.assert(
+  test("become those of a later checkpoint, with events only for those that differ", async () => {
+    await fc.assert(
       fc.property(history, fc.nat(40), (changes, known) => {
         const [ahead, behind] = [catalogueOf([]), catalogueOf([])];
         for (const catalogue of [ahead, behind])

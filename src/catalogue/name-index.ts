@@ -65,7 +65,7 @@ export class NameIndex {
 
   /** Entries may be added and deleted meanwhile. The result may then lack the former, and have the latter. */
   *idsFrom(start: string): Iterable<number> {
-    for (let next: string | undefined = start; next !== undefined; ) {
+    for (let next: string | undefined = start; next !== undefined;) {
       const number = this.#numberOf(next);
       const run = this.#run(number);
       const ids = run.ids.slice(next === run.start ? 0 : this.#countBelow(run, next));

@@ -75,8 +75,8 @@ function stateOf(catalogue: Catalogue) {
   return { ...summaryOf(catalogue), facts, end: catalogue.end };
 }
 
-test("loading a checkpoint's pages gives the same catalogue as replaying all changes", () => {
-  fc.assert(
+test("loading a checkpoint's pages gives the same catalogue as replaying all changes", async () => {
+  await fc.assert(
     fc.property(history, ({ first, steps, known }) => {
       const log = new Log();
       for (const change of first) log.append(change);

@@ -43,7 +43,7 @@ export function rebuiltLog(rebuilt: RebuiltCatalogue, hash: Hash): Uint8Array {
     hash,
   );
   const pages: Uint8Array[] = [];
-  for (let due: PagePosition | undefined = firstPosition(position.index); isPaged && due; ) {
+  for (let due: PagePosition | undefined = firstPosition(position.index); isPaged && due;) {
     const page = pageAt(due, { entries, maxBytes });
     pages.push(batchAfter(pages.at(-1) ?? checkpoint, encodeMetaChange({ kind: "page", ...page }), hash));
     due = page.end;

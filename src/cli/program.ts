@@ -139,6 +139,8 @@ ${exitCodeHelp}`,
 function usageLine(text: string): string {
   const [line = "", ...more] = text
     .replace(/^error: /, "")
+    // Don't print excess arguments: one may be a secret that lacks its flag or its quotes.
+    .replace(/^(too many arguments.*? but got \d+): .*/s, "$1")
     .trim()
     .split("\n");
   const message = line.replace(/\.$/, "");

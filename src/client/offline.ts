@@ -165,7 +165,7 @@ export class OfflineOutbox<In, Out = In> {
 
   /** Sends batches until nothing is pending. */
   readonly #send = coalesced(async () => {
-    for (let failedTries = 0; !this.#closed.signal.aborted; ) {
+    for (let failedTries = 0; !this.#closed.signal.aborted;) {
       this.#interrupt = new AbortController();
       const { signal } = this.#interrupt;
       try {

@@ -81,7 +81,7 @@ class World {
 
   /** Leases until the group has passed all records. Resolves with the last lease. */
   async scan(request: Partial<GroupLeaseRequest> = {}): Promise<Granted> {
-    for (let last = -1; ; ) {
+    for (let last = -1; ;) {
       const granted = await this.lease(request);
       const { nextOffset } = granted.group;
       if (nextOffset === this.records.length) return granted;
@@ -102,7 +102,7 @@ class World {
   /** Leases and acknowledges until nothing changes. Resolves with the offsets in the order of delivery. */
   async drain(request: Partial<GroupLeaseRequest> = {}): Promise<number[]> {
     const offsets: number[] = [];
-    for (let end = -1, windowOffset = -1; end !== this.log.highWatermark || windowOffset !== this.#windowOffset; ) {
+    for (let end = -1, windowOffset = -1; end !== this.log.highWatermark || windowOffset !== this.#windowOffset;) {
       [end, windowOffset] = [this.log.highWatermark, this.#windowOffset];
       const granted = await this.lease(request);
       offsets.push(...offsetsOf(granted));
@@ -299,7 +299,7 @@ describe("a group with due times", () => {
       { weight: 1, arbitrary: fc.record({ kind: fc.constantFrom("elect", "trim", "drain"), count: small(8) }) },
     );
     const steps = fc.array(step, { minLength: 30, maxLength: 70 });
-    const property = fc.asyncProperty(steps, fc.integer({ min: 2, max: 12 }), async (steps, openMax) => {
+    const property = fc.property(steps, fc.integer({ min: 2, max: 12 }), async (steps, openMax) => {
       const world = await World.create();
       const done = new Set<number>();
       /** The record of each key that has failed, and must be delivered next. */

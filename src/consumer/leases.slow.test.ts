@@ -325,7 +325,7 @@ const steps = fc.array(
   { maxLength: 200 },
 );
 
-test("whatever workers do, each record is leased to one at a time, in the order of its key, and none is lost", () => {
+test("whatever workers do, each record is leased to one at a time, in the order of its key, and none is lost", async () => {
   const keys = fc.array(fc.nat(5), { minLength: records, maxLength: records });
   const property = fc.property(keys, steps, (chosen, taken) => {
     const model = new Model(chosen);
@@ -362,10 +362,10 @@ test("whatever workers do, each record is leased to one at a time, in the order 
     }
     assert.deepEqual([model.group.nextOffset, model.group.open], [records, []]);
   });
-  fc.assert(property, { numRuns: 500 });
+  await fc.assert(property, { numRuns: 500 });
 });
 
-test("blocked keys hold up no other key, and their records follow in order", () => {
+test("blocked keys hold up no other key, and their records follow in order", async () => {
   const runs = fc.array(fc.record({ key: fc.nat(6), length: fc.nat(400) }), { maxLength: 8 });
   /** Requests of nodes with an outdated view, leases that expire, and trims. */
   const upsets = fc.array(fc.record({ from: fc.nat(3_000), isTrim: fc.nat(9).map((roll) => roll === 0) }));
@@ -399,7 +399,7 @@ test("blocked keys hold up no other key, and their records follow in order", () 
     work(() => false);
     assert.deepEqual([left(), model.group.open, model.group.backlogs], [[], [], []]);
   });
-  fc.assert(property, { numRuns: 15 });
+  await fc.assert(property, { numRuns: 15 });
 });
 
 test("a group that is reset leases its records again, and forgets their old leases", () => {

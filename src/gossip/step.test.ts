@@ -76,40 +76,44 @@ const inputs = fc.array(fc.record({ message, passMs: fc.constantFrom(0, 1, 300, 
 describe("a member", () => {
   test("handles arbitrary messages without throwing, within its limits, and with ordered events", {
     timeout: 60_000,
-  }, () => {
-    fc.assert(
-      fc.property(inputs, fc.infiniteStream(fc.double({ min: 0, max: 0.999, noNaN: true })), (all, randoms) => {
-        const g = createGossip({
-          settings,
-          cluster: "c",
-          id: "a",
-          peerAddress: "a",
-          nowMs: 0,
-          tags: { apiAddress: "api", region: "r", role: "voter", version: "1" },
-          random: () => randoms.next().value,
-        });
-        const there = new Set<string>();
-        let nowMs = 0;
-        const take = (effects: readonly Effect[]) => {
-          for (const effect of effects) check(effect, there);
-          assert.ok(g.view.size <= settings.membersMax);
-          assert.ok(g.view.tombstones.size <= settings.tombstonesMax);
-          assert.ok(g.broadcasts.size <= settings.broadcastsMax);
-          assert.ok(g.relays.size <= settings.relaysMax);
-          assert.deepEqual(there, new Set(g.view.members.keys()));
-        };
-        take(step(g, { kind: "seeds", nowMs, addresses: ["a", "b", "c"] }));
-        for (const { message, passMs } of all) {
-          const untilMs = nowMs + passMs;
-          while (wakeAtMs(g) <= untilMs) {
-            nowMs = Math.max(nowMs, wakeAtMs(g));
-            take(step(g, { kind: "tick", nowMs }));
-            assert.ok(wakeAtMs(g) > nowMs, "a tick runs all timers that are due");
+  }, async () => {
+    await fc.assert(
+      fc.property(
+        inputs,
+        fc.iterator(fc.double({ min: 0, max: 0.999, noNaN: true }), { minLength: Infinity }),
+        (all, randoms) => {
+          const g = createGossip({
+            settings,
+            cluster: "c",
+            id: "a",
+            peerAddress: "a",
+            nowMs: 0,
+            tags: { apiAddress: "api", region: "r", role: "voter", version: "1" },
+            random: () => randoms.next().value ?? 0,
+          });
+          const there = new Set<string>();
+          let nowMs = 0;
+          const take = (effects: readonly Effect[]) => {
+            for (const effect of effects) check(effect, there);
+            assert.ok(g.view.size <= settings.membersMax);
+            assert.ok(g.view.tombstones.size <= settings.tombstonesMax);
+            assert.ok(g.broadcasts.size <= settings.broadcastsMax);
+            assert.ok(g.relays.size <= settings.relaysMax);
+            assert.deepEqual(there, new Set(g.view.members.keys()));
+          };
+          take(step(g, { kind: "seeds", nowMs, addresses: ["a", "b", "c"] }));
+          for (const { message, passMs } of all) {
+            const untilMs = nowMs + passMs;
+            while (wakeAtMs(g) <= untilMs) {
+              nowMs = Math.max(nowMs, wakeAtMs(g));
+              take(step(g, { kind: "tick", nowMs }));
+              assert.ok(wakeAtMs(g) > nowMs, "a tick runs all timers that are due");
+            }
+            nowMs = untilMs;
+            take(step(g, { kind: "message", nowMs, message }));
           }
-          nowMs = untilMs;
-          take(step(g, { kind: "message", nowMs, message }));
-        }
-      }),
+        },
+      ),
       { numRuns: 400 },
     );
   });

@@ -17,8 +17,8 @@ const changes = fc.array(
 );
 
 describe("a view", () => {
-  test("has a digest that depends only on its contents, not on its history", () => {
-    fc.assert(
+  test("has a digest that depends only on its contents, not on its history", async () => {
+    await fc.assert(
       fc.property(changes, (done) => {
         const view = new View(() => 0.5);
         for (const { what, id, incarnation } of done) apply(view, { what, id, incarnation });
@@ -33,14 +33,14 @@ describe("a view", () => {
     );
   });
 
-  test("picks distinct members, up to the number available", () => {
-    fc.assert(
+  test("picks distinct members, up to the number available", async () => {
+    await fc.assert(
       fc.property(
         changes,
         fc.nat(6),
-        fc.infiniteStream(fc.double({ min: 0, max: 0.999, noNaN: true })),
+        fc.iterator(fc.double({ min: 0, max: 0.999, noNaN: true }), { minLength: Infinity }),
         (done, count, randoms) => {
-          const view = new View(() => randoms.next().value);
+          const view = new View(() => randoms.next().value ?? 0);
           for (const change of done) apply(view, change);
           const picked = view.pick(count, () => true).map(({ info }) => info.id);
           assert.equal(picked.length, Math.min(count, view.size));

@@ -113,7 +113,7 @@ const servers = {
   },
   "node:http2": async () => {
     const server = http2.createServer({ settings: { maxConcurrentStreams: 100 } });
-    server.on("stream", (stream) => {
+    server.on("stream", (stream: http2.ServerHttp2Stream) => {
       stream.on("error", () => {});
       stream.respond({ ":status": 200 });
       stream.pipe(stream);
@@ -240,7 +240,7 @@ describe("a connection that ends", () => {
       last = session;
       count++;
     });
-    server.on("stream", (stream) => {
+    server.on("stream", (stream: http2.ServerHttp2Stream) => {
       stream.respond({ ":status": 200 });
       stream.end("hello");
     });
@@ -390,7 +390,7 @@ describe("a server at its limit of calls for a connection", () => {
 test("a request that is cancelled before there is a connection is never sent", async () => {
   const paths: string[] = [];
   const server = http2.createServer();
-  server.on("stream", (stream, { ":path": path }) => {
+  server.on("stream", (stream: http2.ServerHttp2Stream, { ":path": path }) => {
     paths.push(path ?? "");
     stream.respond({ ":status": 200 });
     stream.end();
@@ -421,7 +421,7 @@ test("an invalid header throws, and other requests are not affected", async () =
 
 test("an IPv6 address is written in brackets", async () => {
   const server = http2.createServer();
-  server.on("stream", (stream, { ":authority": authority }) => {
+  server.on("stream", (stream: http2.ServerHttp2Stream, { ":authority": authority }) => {
     stream.respond({ ":status": 200 });
     stream.end(authority);
   });

@@ -168,7 +168,8 @@ export class NodeExchange extends Exchange {
     if (this.#outgoing.headersSent) return;
     const hasBody = status !== 204 && status !== 304;
     this.#isChunked = hasBody && this.httpVersion === "1.1" && headers["content-length"] === undefined;
-    this.#outgoing.writeHead(status, extra === undefined ? headers : { ...extra, ...headers });
+    const outgoing: { writeHead(status: number, headers: ResponseHeaders): void } = this.#outgoing;
+    outgoing.writeHead(status, extra === undefined ? headers : { ...extra, ...headers });
   }
 
   protected override flushHead(): void {

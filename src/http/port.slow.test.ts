@@ -790,7 +790,12 @@ test("a client that tries to resume its TLS session presents its renewed certifi
 describe("a client whose certificate expires soon", () => {
   /** Runs `body` with the address of a port and a certificate that it accepts for a minute. */
   async function withMinute(
-    body: (url: string, tls: https.AgentOptions, clock: ManualClock, port: Port) => Promise<void>,
+    body: (
+      url: string,
+      tls: Pick<https.AgentOptions, "ca" | "cert" | "key">,
+      clock: ManualClock,
+      port: Port,
+    ) => Promise<void>,
   ) {
     const authority = await TestAuthority.create(path.join(temporaryFolder(), "certs"));
     const server = { ...(await authority.server()), ca: authority.ca };

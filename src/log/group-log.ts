@@ -506,7 +506,7 @@ export class JournaledLog implements GroupLog {
   }
 
   async *headers(index: number): AsyncGenerator<BatchHeader> {
-    for (let next = index; ; ) {
+    for (let next = index; ;) {
       const from = next;
       const headers = await this.#read(({ reader }) => reader.headers(from));
       const last = headers.at(-1);

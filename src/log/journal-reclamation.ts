@@ -243,7 +243,7 @@ export class JournalReclamation {
     const { journal, settings } = this.#context;
     let maxBytes = sliceBytes;
     let leftBytes = unflushedBytesOf(toRelocate);
-    for (let at = 0; at < toRelocate.length && !this.#stopped && journal.oldestSlot === slot; ) {
+    for (let at = 0; at < toRelocate.length && !this.#stopped && journal.oldestSlot === slot;) {
       const slice: JournaledLog[] = [];
       let bytes = 0;
       for (let log = toRelocate[at]; log && bytes < maxBytes; log = toRelocate[++at]) {

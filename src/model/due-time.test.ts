@@ -48,11 +48,11 @@ test("an append needs valid due times, but a stored one that is malformed counts
   assert.equal(dueMsOf(malformed, start, end), 0);
 });
 
-test("the search for due times ends without an error in any payload", () => {
+test("the search for due times ends without an error in any payload", async () => {
   const valid = payloadOf(undefined, "2030-05-01T12:00:00Z");
   assert.equal(hasDueTimes(valid), true);
   const changes = fc.array(fc.tuple(fc.nat(valid.length - 1), fc.nat(255)), { maxLength: 4 });
-  fc.assert(
+  await fc.assert(
     fc.property(changes, fc.nat(valid.length), (changes, length) => {
       const payload = valid.slice();
       for (const [at, byte] of changes) payload[at] = byte;

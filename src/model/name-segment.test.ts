@@ -21,12 +21,14 @@ test("names have the documented segments", () => {
   assert.deepEqual(Object.keys(segments).map(encodeName), Object.values(segments));
 });
 
-test("a segment is valid in a stream name, and determines its name", () => {
+test("a segment is valid in a stream name, and determines its name", async () => {
   const check = (name: string) => {
     assert.match(encodeName(name), /^[\w-]+$/);
     assert.equal(decodeName(encodeName(name)), name);
   };
-  fc.assert(fc.property(fc.oneof(fc.string({ minLength: 1 }), fc.string({ unit: "binary", minLength: 1 })), check));
+  await fc.assert(
+    fc.property(fc.oneof(fc.string({ minLength: 1 }), fc.string({ unit: "binary", minLength: 1 })), check),
+  );
 });
 
 test("a segment that no name has is not decoded", () => {

@@ -63,8 +63,8 @@ test("a time is RFC 3339, or a Unix time whose magnitude implies its unit", () =
   for (const [field, time] of cases) assert.deepEqual(recordOf(`{"t":${field}}`, "t").time, time, field);
 });
 
-test("finds the same field as JSON.parse, among arbitrary other fields", () => {
-  fc.assert(
+test("finds the same field as JSON.parse, among arbitrary other fields", async () => {
+  await fc.assert(
     fc.property(fc.jsonValue(), fc.string({ unit: "binary" }), fc.nat(2), (other, key, indent) => {
       const value = JSON.stringify({ before: other, a: { inner: other, b: key }, after: other }, null, indent);
       assert.equal(recordOf(value, "a.b").key, key);

@@ -173,8 +173,8 @@ const corruptPayload = fc
     return Uint8Array.from(bytes);
   });
 
-test("checkRecords() accepts the output of protobuf-es", { timeout: 60_000 }, () => {
-  fc.assert(
+test("checkRecords() accepts the output of protobuf-es", { timeout: 60_000 }, async () => {
+  await fc.assert(
     fc.property(anyRecords, (records) => {
       assert.equal(checkRecords(toBinary(RecordsSchema, records), defaultLimits, "batch"), records.records.length);
     }),
@@ -184,9 +184,9 @@ test("checkRecords() accepts the output of protobuf-es", { timeout: 60_000 }, ()
 
 test("protobuf-es reads any accepted payload with the same record count, in binary and as JSON", {
   timeout: 60_000,
-}, () => {
+}, async () => {
   let acceptedCount = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof({ weight: 9, arbitrary: corruptPayload }, { weight: 1, arbitrary: anyBytes }), (payload) => {
       const count = countIfValid(payload);
       if (count === undefined) return;
@@ -201,8 +201,8 @@ test("protobuf-es reads any accepted payload with the same record count, in bina
   assert.ok(acceptedCount > 100, `only ${acceptedCount} payloads were accepted`);
 });
 
-test("sliceRecords() returns the bytes of the requested records", () => {
-  fc.assert(
+test("sliceRecords() returns the bytes of the requested records", async () => {
+  await fc.assert(
     fc.property(anyRecords, fc.nat(5), fc.nat(5), (records, skip, take) => {
       const payload = toBinary(RecordsSchema, records);
       const first = Math.min(skip, records.records.length);
@@ -219,8 +219,8 @@ test("sliceRecords() asserts that the requested records exist", () => {
   assert.throws(() => sliceRecords(record(), 0, 2), { name: "AssertionError" });
 });
 
-test("eachRecord(), recordValue() and recordHeader() agree with protobuf-es", () => {
-  fc.assert(
+test("eachRecord(), recordValue() and recordHeader() agree with protobuf-es", async () => {
+  await fc.assert(
     fc.property(anyRecords, (records) => {
       const payload = toBinary(RecordsSchema, records);
       const seen: { value: Uint8Array; headers: (Uint8Array | undefined)[] }[] = [];

@@ -117,9 +117,9 @@ export function eachRecord(payload: Uint8Array, visit: (start: number, end: numb
 
 /** Like `eachRecord`, with pauses. */
 export function* eachRecordInSteps(payload: Uint8Array, visit: (start: number, end: number) => void): Steps<void> {
-  for (let at = 0; at < payload.length; ) {
+  for (let at = 0; at < payload.length;) {
     if (at > 0) yield;
-    for (const stepEnd = Math.min(at + stepBytes, payload.length); at < stepEnd; ) {
+    for (const stepEnd = Math.min(at + stepBytes, payload.length); at < stepEnd;) {
       const end = recordEndAt(payload, at);
       visit(skipLength(payload, at + 1, end), end);
       at = end;
@@ -192,11 +192,11 @@ export function recordHeader(
  */
 export function firstHeader(payload: Uint8Array, name: Uint8Array): Uint8Array | undefined {
   const end = payload.length;
-  for (let at = 0; at < end; ) {
+  for (let at = 0; at < end;) {
     const start = skipLength(payload, at + 1, end);
     if (start < 0) return undefined;
     const recordEnd = Math.min(start + lengthBefore(payload, at + 1, start), end);
-    for (at = start; at < recordEnd; ) {
+    for (at = start; at < recordEnd;) {
       const tag = payload[at];
       const isKnown = tag === valueTag || tag === keyTag || tag === headersTag || tag === timeTag;
       const from = isKnown ? skipLength(payload, at + 1, recordEnd) : skipOther(payload, at, recordEnd, 4);

@@ -56,8 +56,7 @@ interface Described {
  * until all nodes support that feature (`wire/features.ts`). Its default must be the value that protobuf omits.
  */
 type Default<Value, Omitted> =
-  | { readonly default: Value; readonly feature?: undefined }
-  | { readonly default: Omitted; readonly feature: string };
+  { readonly default: Value; readonly feature?: undefined } | { readonly default: Omitted; readonly feature: string };
 
 const dayS = 24 * 60 * 60;
 const noLimit = { means: "no limit", shown: "none" };

@@ -18,7 +18,7 @@ function spansOf(drawn: readonly { gap: number; length: number; down: string[] }
   });
 }
 
-test("the lost time is exact for few outages, and never too low for many", () => {
+test("the lost time is exact for few outages, and never too low for many", async () => {
   const placements = fc.subarray(["a", "b", "c", "d"]);
   const property = fc.property(steps, placements, fc.nat(10_000), (drawn, nodes, sinceMicros) => {
     const spans = spansOf(drawn);
@@ -31,7 +31,7 @@ test("the lost time is exact for few outages, and never too low for many", () =>
     assert.ok(uptime.outages.length <= outagesMax);
     assert.ok(2 * spans.length <= outagesMax ? lost === exact : lost >= exact, `${lost} against ${exact}`);
   });
-  fc.assert(property, { numRuns: 50 });
+  await fc.assert(property, { numRuns: 50 });
 });
 
 test("a report that arrives again, or late, changes nothing", () => {

@@ -109,7 +109,7 @@ async function* journaledBetween(
   endIndex: number,
   hash: Hash,
 ): AsyncGenerator<StoredBatch> {
-  for (let end = after; end.index < endIndex; ) {
+  for (let end = after; end.index < endIndex;) {
     const next = (await journaled.at(end.index)).find(({ batch }) => whyNotAfter(end, batch, hash) === undefined);
     const { batch } = present(next, `batch ${end.index} has disappeared from the journal`);
     yield batch;

@@ -11,7 +11,7 @@ export async function visitFrom(
   seen: { visit(batch: StoredBatch): void },
 ): Promise<void> {
   const belowIndex = log.durableEnd.index;
-  for (let index = firstIndex; index < belowIndex; ) {
+  for (let index = firstIndex; index < belowIndex;) {
     const batches = await log.read({ from: { index }, belowIndex, maxBytes: readMaxBytes });
     for (const batch of batches) seen.visit(batch);
     index = present(batches.at(-1), "durable batches can be read").index + 1;

@@ -154,7 +154,7 @@ export async function askCopies(
   const copies: StreamCopy[] = [];
   const maxCopies = Math.min(copiesPerPageMax, groups.end - groups.start);
   try {
-    for (let fromGroup = fromPosition(groups.start), first: ListCopiesResponse | undefined; ; ) {
+    for (let fromGroup = fromPosition(groups.start), first: ListCopiesResponse | undefined; ;) {
       const request = { clusterId, nodeIds: [...nodes], fromGroup, maxCopies, withPlaceholders: true, withAll };
       const response = await client.listCopies(request, { timeoutMs });
       const { disk, nextGroup } = response;

@@ -22,7 +22,7 @@ describe("a forwarded request", () => {
   let headers: http2.IncomingHttpHeaders = {};
 
   before(async () => {
-    server.on("stream", (stream, received) => {
+    server.on("stream", (stream: http2.ServerHttp2Stream, received) => {
       headers = received;
       stream.on("error", () => {});
       stream.on("end", () => serve.shift()?.(stream));

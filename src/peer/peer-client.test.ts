@@ -23,7 +23,7 @@ describe("a unary call to another node", () => {
   let serve: (stream: http2.ServerHttp2Stream, headers: http2.IncomingHttpHeaders, body: Buffer) => void = () => {};
 
   before(async () => {
-    server.on("stream", (stream, headers) => {
+    server.on("stream", (stream: http2.ServerHttp2Stream, headers) => {
       const chunks: Buffer[] = [];
       stream.on("error", () => {});
       stream.on("data", (chunk: Buffer) => chunks.push(chunk));

@@ -39,7 +39,7 @@ export class Comparison {
   async compareWith(node: NodeId): Promise<boolean> {
     const since = this.#cursors.get(node);
     let first: ChangeCursor | undefined;
-    for (let fromGroup: number | undefined = 0; fromGroup !== undefined; ) {
+    for (let fromGroup: number | undefined = 0; fromGroup !== undefined;) {
       const page: EndsPage | undefined = await this.#options.ask(node, { since, fromGroup }).catch(() => undefined);
       if (page === undefined) return false;
       first ??= page.cursor;

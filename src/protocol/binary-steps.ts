@@ -36,7 +36,7 @@ function* merge(target: ReflectMessage, bytes: Uint8Array): Steps<void> {
     mergeFromBinary(schema, message, run);
     return fieldBytes * (binaryFieldCount(schema, run, run.length) ?? run.length);
   };
-  for (let at = 0; at < end; ) {
+  for (let at = 0; at < end;) {
     const tagEnd = varintEnd(bytes, at, end);
     const tag = tagEnd < 0 ? -1 : varint32(bytes, at, tagEnd);
     const next = tag < 0 ? -1 : skipValue(bytes, tagEnd, end, tag & 7);

@@ -6,11 +6,10 @@ import * as zlib from "node:zlib";
 import { stalledCall } from "../../test/support/stalled-call.ts";
 import { systemClock } from "../host/clock.ts";
 import { BodyMemory } from "./body-memory.ts";
-import { acceptedEncodings, decompressChunks } from "./compression.ts";
+import { decompressChunks } from "./compression.ts";
 
 const maxBytes = 1 << 20;
 const text = Array.from({ length: 30_000 }, (_, at) => `${at * at}\n`).join("");
-const { zstdCompressSync }: { zstdCompressSync?: (text: string) => Buffer } & Pick<typeof zlib, "constants"> = zlib;
 
 async function* chunksOf(bytes: Uint8Array, size: number): AsyncGenerator<Uint8Array> {
   for (let at = 0; at < bytes.length; at += size) yield bytes.subarray(at, at + size);
@@ -27,16 +26,15 @@ async function unpacked(packed: Uint8Array, names: readonly string[], size: numb
   }
 }
 
-const packers: [string, string, ((text: string) => Buffer) | undefined][] = [
+const packers: [string, string, (text: string) => Buffer][] = [
   ["gzip", "gzip", zlib.gzipSync],
   ["deflate", "deflate", zlib.deflateSync],
   ["deflate without a header", "deflate", zlib.deflateRawSync],
   ["br", "br", (text) => zlib.brotliCompressSync(text, { params: { [zlib.constants.BROTLI_PARAM_QUALITY]: 1 } })],
-  ["zstd", "zstd", zstdCompressSync],
+  ["zstd", "zstd", zlib.zstdCompressSync],
 ];
 
 for (const [title, name, pack] of packers) {
-  if (pack === undefined || !acceptedEncodings.includes(name)) continue;
   describe(title, () => {
     const small = pack("one\ntwo\n".repeat(9));
 

@@ -60,10 +60,18 @@ interface Output {
 }
 
 const chunkBytes = 64 << 10;
-const options: zlib.ZlibOptions = { chunkSize: chunkBytes };
+const options = { chunkSize: chunkBytes };
 const zlibWindowBytes = 32 << 10;
+/** `ZSTD_d_windowLogMax`: HTTP allows a window of 8 MiB (RFC 9659). */
+const zstdWindowLog = { parameter: 100, max: 23 };
 
-const encodings: Encoding[] = [
+const zstdStreaming: Streaming = {
+  create: () => zlib.createZstdDecompress({ ...options, params: { [zstdWindowLog.parameter]: zstdWindowLog.max } }),
+  windowBytes: 2 ** zstdWindowLog.max,
+  isComplete: isBetweenFrames,
+};
+
+const encodings: readonly Encoding[] = [
   {
     name: "gzip",
     isRepeatable: true,
@@ -82,43 +90,26 @@ const encodings: Encoding[] = [
     ...decodedBy(() => zlib.createBrotliDecompress(options), 16 << 20, brotliWindowBytes),
     compressor: "brotliCompress",
   },
-];
-
-/** Zstandard, which Node 20 doesn't have. */
-interface Zstd {
-  readonly zstdDecompressSync: (compressed: Uint8Array, options: zlib.ZlibOptions) => Uint8Array;
-  readonly createZstdDecompress: (options: zlib.BrotliOptions) => Decoder;
-}
-
-const { zstdDecompressSync, createZstdDecompress }: Partial<Zstd> & Pick<typeof zlib, "constants"> = zlib;
-
-/** `ZSTD_d_windowLogMax`: HTTP allows a window of 8 MiB (RFC 9659). */
-const zstdWindowLog = { parameter: 100, max: 23 };
-
-if (zstdDecompressSync !== undefined && createZstdDecompress !== undefined) {
-  const streaming: Streaming = {
-    create: () => createZstdDecompress({ ...options, params: { [zstdWindowLog.parameter]: zstdWindowLog.max } }),
-    windowBytes: 2 ** zstdWindowLog.max,
-    isComplete: isBetweenFrames,
-  };
-  encodings.push({
+  {
     name: "zstd",
     isRepeatable: true,
     // Don't use the streaming decoder on Deno (2.9), where an error after the first chunk can't be caught.
-    streaming: "Deno" in globalThis ? undefined : streaming,
-    async decompress(compressed, output) {
-      const bytes = zstdFrameBytes(compressed);
-      if (bytes === undefined) throw new Error("it is truncated, or not a zstd frame");
-      try {
-        output.add(zstdDecompressSync(compressed.subarray(0, bytes), { maxOutputLength: output.maxBytes }));
-        return bytes;
-      } catch (error) {
-        const isTooLarge = error instanceof Error && "code" in error && error.code === "ERR_BUFFER_TOO_LARGE";
-        throw isTooLarge ? tooLarge(output.maxBytes) : error;
-      }
-    },
+    streaming: "Deno" in globalThis ? undefined : zstdStreaming,
+    decompress: decompressZstd,
     compressor: "zstdCompress",
-  });
+  },
+];
+
+async function decompressZstd(compressed: Uint8Array, output: Output): Promise<number> {
+  const bytes = zstdFrameBytes(compressed);
+  if (bytes === undefined) throw new Error("it is truncated, or not a zstd frame");
+  try {
+    output.add(zlib.zstdDecompressSync(compressed.subarray(0, bytes), { maxOutputLength: output.maxBytes }));
+    return bytes;
+  } catch (error) {
+    const isTooLarge = error instanceof Error && "code" in error && error.code === "ERR_BUFFER_TOO_LARGE";
+    throw isTooLarge ? tooLarge(output.maxBytes) : error;
+  }
 }
 
 /** A zstd frame that decompresses to a single byte, which is also the last byte of the frame. */

@@ -55,7 +55,7 @@ interface Job {
 }
 
 function inThreadPool({ compressor, bytes, options }: Job): Promise<Uint8Array> {
-  const run: typeof zlib.gzip = Reflect.get(zlib, compressor);
+  const run = Reflect.get(zlib, compressor) as typeof zlib.gzip;
   return promisify(run)(bytes, options);
 }
 

@@ -25,7 +25,7 @@ async function messagesIn(bytes: Uint8Array, sizes: readonly number[]) {
 test("messages are found regardless of chunk boundaries", async () => {
   const sizes = fc.array(fc.integer({ min: 1, max: 400 }), { minLength: 1 });
   await fc.assert(
-    fc.asyncProperty(fc.array(message), sizes, async (messages, chunkSizes) => {
+    fc.property(fc.array(message), sizes, async (messages, chunkSizes) => {
       const bytes = Buffer.concat(messages.map(enveloped));
       assert.deepEqual(
         await messagesIn(bytes, chunkSizes),

@@ -143,14 +143,14 @@ export function reasonOf({ reason }: Pick<ErrorDetail, "reason">): Reason | unde
 const fates = { nothing_written: Fate.NOTHING_WRITTEN, unknown: Fate.UNKNOWN };
 
 /**
- * Adds a detail to an error from the connect-es handlers. Those handlers report an unparsable message as INTERNAL, so
- * that code is changed to INVALID_ARGUMENT.
+ * Adds a detail to an error from the connect-es handlers. Those handlers report an unparsable or truncated message as
+ * INTERNAL, so that code is changed to INVALID_ARGUMENT.
  */
 function fromConnect({ code, rawMessage }: ConnectError, context: ErrorContext, requestMaxBytes: number): ConnectError {
   if (code === Code.ResourceExhausted) {
     return fromTailraceError(tooLarge(requestMaxBytes), { ...context, endsCall: true });
   }
-  const isUnparsed = code === Code.Internal && rawMessage.startsWith("parse binary");
+  const isUnparsed = code === Code.Internal && /^(parse binary|protocol error: incomplete envelope)/.test(rawMessage);
   const isInvalid = isUnparsed || code === Code.InvalidArgument;
   return withDetail(isInvalid ? Code.InvalidArgument : code, rawMessage, {
     ...common(context),

@@ -47,9 +47,9 @@ for (const [schema, request, names] of [
   [AppendRequestSchema, append, "reject"],
   [TailRequestSchema, tail, "ignore"],
 ] as const) {
-  test(`JSON in parts gives the library's ${schema.name}, or both reject it`, { timeout: 60_000 }, () => {
+  test(`JSON in parts gives the library's ${schema.name}, or both reject it`, { timeout: 60_000 }, async () => {
     const edit = fc.tuple(fc.nat(), fc.nat(1), fc.constantFrom("", ...'{}[]",:\\0 \u00a0'));
-    fc.assert(
+    await fc.assert(
       fc.property(
         request,
         fc.nat(1),

@@ -101,7 +101,7 @@ export function checkTokens(schema: DescMessage, json: string, rejects: boolean)
   const parents: (DescField | undefined)[] = [];
   /** The field that the next value belongs to. */
   let field: DescField | undefined;
-  for (let at = 0; at < json.length; ) {
+  for (let at = 0; at < json.length;) {
     const start = at++;
     const code = json.charCodeAt(start);
     if (code === openBrace) parents.push(field);

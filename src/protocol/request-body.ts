@@ -189,7 +189,7 @@ class IncompleteMessage {
     }
     let bytes = this.bytes;
     let length = this.#length;
-    for (let at = 0; at < chunk.length; ) {
+    for (let at = 0; at < chunk.length;) {
       let partBytes = 1;
       // A byte of flags precedes the length.
       if (bytes === 0) length = 0;

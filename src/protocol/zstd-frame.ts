@@ -23,7 +23,7 @@ export function zstdFrameBytes(bytes: Uint8Array): number | undefined {
   else {
     const descriptor = view.getUint8(at);
     at += headerBytes(descriptor);
-    for (let isLast = false; !isLast; ) {
+    for (let isLast = false; !isLast;) {
       if (at + blockHeaderBytes > bytes.length) return undefined;
       const header = view.getUint16(at, true) | (view.getUint8(at + 2) << 16);
       isLast = (header & 1) === 1;

@@ -47,7 +47,7 @@ export async function closeTimeMicros(
 ): Promise<number | undefined> {
   // A close is a batch of its own, which may follow any number of snapshots, or a flag on the last records.
   const atEnd = { startOffset: endOffset, maxBytes: searchMaxBytes, controlBatches: true };
-  for (let startIndex: number | undefined; ; ) {
+  for (let startIndex: number | undefined; ;) {
     const { batches } = await stream.read({ ...atEnd, startIndex });
     const closing = batches.find(({ batch }) => isFinal(batch));
     if (closing !== undefined) return closing.batch.appendTimeMicros;

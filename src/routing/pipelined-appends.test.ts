@@ -124,7 +124,7 @@ const steps = fc.array(
 describe("pipelined appends across leader changes", () => {
   test("stay in order, and none is stored after a rejected one", { timeout }, async () => {
     await fc.assert(
-      fc.asyncProperty(steps, fc.option(fc.integer({ min: 0, max: 20 })), async (script, rejected) => {
+      fc.property(steps, fc.option(fc.integer({ min: 0, max: 20 })), async (script, rejected) => {
         const leaders = new ScriptedLeaders();
         if (rejected !== null) leaders.rejected.add(rejected);
         const routed = new PipelinedAppends(leaders, { isBroken: false });

@@ -141,7 +141,7 @@ export class ArchivedLog {
   async page({ startIndex, endIndex, level }: PageRange): Promise<ArchivePage | undefined> {
     const list = this.#log.machine.facts.archive;
     if (list === undefined || endIndex <= keptStartOf(list).index) return undefined;
-    for (let page: ArchivePage = list; ; ) {
+    for (let page: ArchivePage = list; ;) {
       const found = objectsIn(page).find(({ start, end }) => start.index <= startIndex && endIndex <= end.index);
       if (found === undefined || found.level < level) return undefined;
       page = await this.#archive.page(this.#listed(list), found);

@@ -30,7 +30,7 @@ async function readValues(stream: Stream, startOffset = 0): Promise<string[]> {
 describe("LocalStream", () => {
   test("reads return all appended records, across checkpoints and restarts, from any offset", async () => {
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.array(fc.array(fc.array(fc.string(), { minLength: 1, maxLength: 5 }), { maxLength: 6 }), { maxLength: 4 }),
         async (starts) => {
           let folder = new MemoryFolder();

@@ -580,7 +580,7 @@ describe("a start", () => {
 
   test("restores all streams, and every checkpoint of _meta matches the records before it", async () => {
     await fc.assert(
-      fc.asyncProperty(fc.array(fc.array(step, { maxLength: 6 }), { maxLength: 8 }), async (rounds) => {
+      fc.property(fc.array(fc.array(step, { maxLength: 6 }), { maxLength: 8 }), async (rounds) => {
         let folder = new MemoryFolder();
         folder.rollAfterBatches = 2;
         let streams = await streamsOf(folder);

@@ -213,7 +213,7 @@ export class MetaLog {
   async *batches(startIndex: number): AsyncIterable<StoredBatch> {
     const { replica } = this;
     const belowIndex = this.catalogue.end;
-    for (let next = startIndex; Math.max(next, replica.storage.base.index) < belowIndex; ) {
+    for (let next = startIndex; Math.max(next, replica.storage.base.index) < belowIndex;) {
       const from = { index: Math.max(next, replica.storage.base.index) };
       const batches = await replica.read({ from, belowIndex, maxBytes: readMaxBytes });
       yield* batches;

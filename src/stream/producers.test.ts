@@ -244,8 +244,8 @@ class Pair {
 describe("Producers", () => {
   test("match a naive model of the log, across retries, epochs, rejected appends, checkpoints and restarts", {
     timeout: 60_000,
-  }, () => {
-    fc.assert(
+  }, async () => {
+    await fc.assert(
       fc.property(steps, (run) => {
         const pair = new Pair();
         for (const step of run) {

@@ -67,8 +67,7 @@ function flagsOf({ close, writerSequence }: AppendOptions): number {
 
 /** Why a batch is not appended. */
 export type Denial =
-  | Extract<Verdict, { kind: "duplicate" }>
-  | { readonly kind: "rejected"; readonly error: TailraceError };
+  Extract<Verdict, { kind: "duplicate" }> | { readonly kind: "rejected"; readonly error: TailraceError };
 
 /** The error for records that the log did not accept. */
 export class NotAdmitted extends Error {

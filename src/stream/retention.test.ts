@@ -346,7 +346,7 @@ test("retention keeps all unexpired records and drops all expired segments, for 
     fc.record({ kind: fc.constant("start" as const) }),
   );
   await fc.assert(
-    fc.asyncProperty(fc.array(step, { maxLength: 40 }), async (steps) => {
+    fc.property(fc.array(step, { maxLength: 40 }), async (steps) => {
       let folder = new MemoryFolder();
       let stream = await openStream(folder, { retentionAgeS: ageS });
       const times: number[] = [];

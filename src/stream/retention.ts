@@ -286,7 +286,7 @@ function isOutdated(skip: SkipUntil, { storage, commit }: Replica): boolean {
 /** Whether the active segment has a snapshot before any record. */
 async function beginsWithSnapshot(replica: Replica): Promise<boolean> {
   const belowIndex = replica.commit.index;
-  for (let index = (newestOf(replica) ?? belowIndex) + 1; index < belowIndex; ) {
+  for (let index = (newestOf(replica) ?? belowIndex) + 1; index < belowIndex;) {
     const batches = await replica.read({ from: { index }, belowIndex, maxBytes: searchBytes });
     const found = batches.find(({ kind }) => kind === BatchKind.snapshot || kind === BatchKind.records);
     if (found) return found.kind === BatchKind.snapshot;

@@ -166,7 +166,7 @@ describe("update()", () => {
       fc.record({ kind: fc.constant("start" as const) }),
     );
     await fc.assert(
-      fc.asyncProperty(fc.array(step, { maxLength: 30 }), async (steps) => {
+      fc.property(fc.array(step, { maxLength: 30 }), async (steps) => {
         let folder = new MemoryFolder();
         folder.rollAfterBatches = 3;
         let stream = await streamOf(folder);

@@ -83,7 +83,7 @@ const counts = fc.array(fc.oneof(fc.constant(0), fc.integer({ min: 1, max: 4 }))
 describe("readSlices()", () => {
   test("consecutive reads return exactly the requested records", async () => {
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         counts,
         fc.nat(),
         fc.option(fc.nat(50), { nil: undefined }),

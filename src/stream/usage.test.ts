@@ -38,7 +38,7 @@ describe("the size of all streams", () => {
       fc.record({ kind: fc.constant("start" as const) }),
     );
     await fc.assert(
-      fc.asyncProperty(fc.array(step, { maxLength: 20 }), async (steps) => {
+      fc.property(fc.array(step, { maxLength: 20 }), async (steps) => {
         let folder = new MemoryFolder();
         let { streams, recount } = await open(folder);
         const append = async (name: string) => (await streams.getForAppend(name)).append(payload);

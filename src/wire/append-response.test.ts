@@ -10,8 +10,8 @@ import { fromMicros } from "./timestamp.ts";
 
 const position = fc.oneof(fc.maxSafeNat(), fc.nat(300));
 
-test("append responses are serialized exactly as by protobuf-es", () => {
-  fc.assert(
+test("append responses are serialized exactly as by protobuf-es", async () => {
+  await fc.assert(
     fc.property(
       fc.record({
         streamId: position,
@@ -45,7 +45,7 @@ test("append responses are serialized exactly as by protobuf-es", () => {
   );
 });
 
-test("append responses become the same JSON as by protobuf-es", () => {
+test("append responses become the same JSON as by protobuf-es", async () => {
   const time = fc.tuple(fc.nat(4e9), fc.oneof(fc.constant(0), fc.nat(999)), fc.oneof(fc.constant(0), fc.nat(999)));
   const fields = {
     streamId: position.map(fromPosition),
@@ -56,7 +56,7 @@ test("append responses become the same JSON as by protobuf-es", () => {
     digest: fc.uint8Array({ minLength: 32, maxLength: 32 }),
   };
   const others = { duplicate: fc.boolean(), closed: fc.boolean(), lastSequence: position.map(fromPosition) };
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(fc.record(fields), fc.record({ ...fields, ...others }, { requiredKeys: [] })), (init) => {
       const bytes = toBinary(AppendResponseSchema, create(AppendResponseSchema, init));
       const message = fromBinary(AppendResponseSchema, bytes);

@@ -76,7 +76,7 @@ export function appendedRange(response: Uint8Array): AppendedRange {
   let startOffset = 0;
   let nextOffset = 0;
   let duplicate = false;
-  for (const field = new FieldCursor(response); field.next(); ) {
+  for (const field = new FieldCursor(response); field.next();) {
     const { tag, number } = field;
     if (tag === startOffsetTag) startOffset = number;
     else if (tag === nextOffsetTag) nextOffset = number;

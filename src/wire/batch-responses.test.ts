@@ -42,8 +42,8 @@ const slices = fc
   });
 const forms = fc.constantFrom("records", "payload", "stored" as const);
 
-test("the parts decode to the messages that protobuf-es builds", () => {
-  fc.assert(
+test("the parts decode to the messages that protobuf-es builds", async () => {
+  await fc.assert(
     fc.property(fc.array(slices, { maxLength: 4 }), forms, fc.nat(200), (all, form, stream) => {
       const batches = all.map(({ batch, skip, take }) => toBatchMessage(batch, skip, take, form));
       const read = fromBinary(ReadResponseSchema, joinBytes(encodeReadBatches(all, form)));

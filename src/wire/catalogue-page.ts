@@ -66,7 +66,7 @@ export function fromPage(message: Message): CataloguePage {
   const contents = () => {
     const streams = message.streams ? decodeCompactStreams(message.streams) : [];
     const nameOrder: number[] = [];
-    for (const reader = new FieldReader(message.nameOrder); reader.hasMore; ) nameOrder.push(reader.number());
+    for (const reader = new FieldReader(message.nameOrder); reader.hasMore;) nameOrder.push(reader.number());
     return { streams: message.branches ? decodeBranches(streams, message.branches) : streams, nameOrder };
   };
   return { start, end: message.last ? undefined : end, contents };

@@ -15,7 +15,7 @@ const scanStepBytes = 128 << 10;
 export function* jsonFieldCount(bytes: Uint8Array, max: number): Steps<number> {
   let count = 0;
   let isInString = false;
-  for (let at = 0; at < bytes.length && count <= max; ) {
+  for (let at = 0; at < bytes.length && count <= max;) {
     if (at > 0) yield;
     for (const end = Math.min(at + scanStepBytes, bytes.length); at < end; at++) {
       const byte = bytes[at];

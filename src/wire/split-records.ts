@@ -51,7 +51,7 @@ export function* splitRecords(request: Uint8Array): Steps<SplitRequest> {
  */
 export function firstFields(request: Uint8Array, max: number): Uint8Array[] {
   const messages = [];
-  for (let at = 0; at < request.length && messages.length < max; ) {
+  for (let at = 0; at < request.length && messages.length < max;) {
     const next = skipField(request, at, request.length);
     const tagEnd = varintEnd(request, at, next);
     if (varint32(request, at, tagEnd) === recordsTag)

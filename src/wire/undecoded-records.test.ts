@@ -25,8 +25,8 @@ const parts = fc.array(fc.oneof(records, rest), { maxLength: 6 });
 const join = (some: { bytes: Uint8Array }[]) => Buffer.concat(some.map(({ bytes }) => bytes));
 
 describe("the records of a request", () => {
-  test("are its original bytes in any field order, and the other fields are decoded", () => {
-    fc.assert(
+  test("are its original bytes in any field order, and the other fields are decoded", async () => {
+    await fc.assert(
       fc.property(parts, (all) => {
         const split = atOnce(splitRecords(new Uint8Array(join(all))));
         assert.deepEqual([...split.records], [...join(all.filter(({ isRecords }) => isRecords))]);
@@ -35,8 +35,8 @@ describe("the records of a request", () => {
     );
   });
 
-  test("are the same among unknown fields", () => {
-    fc.assert(
+  test("are the same among unknown fields", async () => {
+    await fc.assert(
       fc.property(parts, (all) => {
         const request = fromBinary(appendMethod.input, new Uint8Array(join(all)));
         assert.deepEqual([...undecodedRecords(request)], [...join(all.filter(({ isRecords }) => isRecords))]);

@@ -113,7 +113,7 @@ test("Read and Tail return the same records by every protocol, in both forms", o
     const read = async (stream: string, form: string, from: number) => {
       const batches: JsonObject[] = [];
       const endOffset = `${from + 20}`;
-      for (let offset = `${from}`; offset !== endOffset; ) {
+      for (let offset = `${from}`; offset !== endOffset;) {
         const { answers, error } = await caller.call("LogService/Read", { stream, form, start: { offset }, endOffset });
         assert.equal(error, undefined);
         batches.push(...((answers[0]?.["batches"] ?? []) as JsonObject[]));
@@ -174,7 +174,7 @@ test("a read starts at the beginning, at a time or before the end, and checks it
 test("REST pages through the whole stream, and keeps its entity tags", options, async () => {
   assert.deepEqual(await cachedResponses(), responsesFromDisk);
   let text = "";
-  for (let url = new URL("/v1/streams/cold/records?format=text&from=0", node.url); ; ) {
+  for (let url = new URL("/v1/streams/cold/records?format=text&from=0", node.url); ;) {
     const response = await fetch(url);
     text += await response.text();
     if (response.headers.get("tailrace-next-offset") === `${end}`) break;

@@ -51,7 +51,7 @@ async function contentOf(client: NodeClient, name: string) {
   const { logStart, highWatermark, closed, closeReason, settings, snapshot } = await describe(client, name);
   const text = (bytes?: Uint8Array) => bytes && Buffer.from(bytes).toString("latin1");
   const records = [];
-  for (let offset = logStart; offset < highWatermark; ) {
+  for (let offset = logStart; offset < highWatermark;) {
     const read = await client.log.read({ stream: name, start: { at: { case: "offset", value: offset } } });
     for (const batch of read.batches) {
       for (const { key, headers, value, time = batch.appendTime } of batch.records) {

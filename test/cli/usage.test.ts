@@ -115,6 +115,10 @@ const mistakes = [
     args: ["read", "s", "--form", "1"],
     says: "unknown option '--form' (Did you mean --from?). Add --help for usage.",
   },
+  {
+    args: ["keys", "create", "secret"],
+    says: "too many arguments for 'create'. Expected 0 arguments but got 1. Add --help for usage.",
+  },
   { args: ["raed", "s"], says: "unknown command 'raed' (Did you mean read?). Add --help for usage." },
   {
     args: ["serve", "--data", ""],

@@ -113,8 +113,8 @@ test("each batch is stored once, although a connection drops all packets", { tim
       if (isFirst && bytes > 1_000_000) swallowed += part.length;
       else to.write(part);
     };
-    socket.on("data", (part) => pass(part, there));
-    there.on("data", (part) => pass(part, socket));
+    socket.on("data", (part: Buffer) => pass(part, there));
+    there.on("data", (part: Buffer) => pass(part, socket));
     for (const side of [socket, there]) {
       side
         .on("error", () => {})

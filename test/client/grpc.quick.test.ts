@@ -32,7 +32,9 @@ async function tokenOf(name: string): Promise<string> {
 
 /** Runs `use` with the address of an HTTP/2 server that is no tailrace node. */
 async function withServer(onStream: (stream: http2.ServerHttp2Stream) => void, use: (url: string) => Promise<void>) {
-  const server = http2.createServer().on("stream", (stream) => onStream(stream.on("error", () => {})));
+  const server = http2
+    .createServer()
+    .on("stream", (stream: http2.ServerHttp2Stream) => onStream(stream.on("error", () => {})));
   const sessions: http2.ServerHttp2Session[] = [];
   server.on("session", (session) => sessions.push(session));
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));

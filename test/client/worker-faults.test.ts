@@ -121,7 +121,7 @@ test("a record that may crash the worker runs with no other in progress", { time
   const stream = await streamOf("alone", 1);
   const { consumers } = tailrace.services;
   // Leases of the first record expire until the node suspects it.
-  for (let isAlone = false; !isAlone; ) {
+  for (let isAlone = false; !isAlone;) {
     isAlone = (await consumers.receiveRecords({ stream: "alone", group, leaseMs: 3_000, waitMs: 10_000 })).alone;
   }
   await stream.append("before");
@@ -182,7 +182,7 @@ test("a record that crashes its worker goes to the dead letters alone", { timeou
   await dead.create();
   await tailrace.services.consumers.setGroup({ stream: "crash", group, deadLetterStream: dead.name, deliveriesMax: 3 });
   let output = "";
-  for (let ending: unknown; ending !== 0; ) {
+  for (let ending: unknown; ending !== 0;) {
     const worker = startWorker("crash", "crash");
     ending = await worker.ended;
     output += worker.output();

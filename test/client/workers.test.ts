@@ -52,7 +52,7 @@ test("workers share the records, and work on those of a key in order", { timeout
         busy.delete(name);
         done[Number(name)]?.push(Number(value));
       },
-      { signal: stop.signal, concurrency: 3, leaseMs, onError: assert.fail },
+      { signal: stop.signal, concurrency: 3, leaseMs, onError: (error) => assert.ifError(error) },
     ),
   );
   await until(() => done.flat().length === 60);
@@ -98,7 +98,7 @@ test("a record stays with its worker as long as the function runs, and then the 
         stop.abort();
         assert.ok(!signal.aborted);
       },
-      { signal: stop.signal, leaseMs, onError: assert.fail },
+      { signal: stop.signal, leaseMs, onError: (error) => assert.ifError(error) },
     );
   await Promise.all([work("a"), work("b")]);
   assert.equal(worked.length, 1);

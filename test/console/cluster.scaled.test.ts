@@ -301,7 +301,7 @@ const loadPerS = 500;
 async function load(url: string, stream: string, signal: AbortSignal): Promise<void> {
   await using client = connect(url);
   const startMs = performance.now();
-  for (let sent = 0; !signal.aborted; ) {
+  for (let sent = 0; !signal.aborted;) {
     await new Promise((resolve) => setTimeout(resolve, 100));
     const due = Math.floor(((performance.now() - startMs) * loadPerS) / 1000);
     await client.stream(stream).appendAll(Array.from({ length: due - sent }, () => ({ value: Buffer.alloc(100) })));

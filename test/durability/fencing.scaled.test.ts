@@ -55,7 +55,7 @@ async function write(caller: Caller, stream: string, writer: string, responses: 
     let serial = 0;
     const append = async () => {
       // `serialsMax` ends the loop for the last writer, which is never fenced out.
-      for (let rejections = 0; rejections < rejectionsEach && serial < serialsMax; ) {
+      for (let rejections = 0; rejections < rejectionsEach && serial < serialsMax;) {
         const value = `${token}/${serial++}`;
         const request = { stream, records: [{ value: base64(value) }], fence: base64(token) };
         const { error } = await caller.call("LogService/Append", request);
@@ -77,7 +77,7 @@ async function write(caller: Caller, stream: string, writer: string, responses: 
 async function readLog(caller: Caller, stream: string): Promise<{ fence?: string; value?: string }[]> {
   const found: { fence?: string; value?: string }[] = [];
   let lastIndex = -1;
-  for (let offset = "0"; ; ) {
+  for (let offset = "0"; ;) {
     const request = { stream, start: { offset }, form: "FORM_STORED", maxBytes: 4 << 20 };
     const { answers, error } = await caller.call("LogService/Read", request);
     assert.equal(error, undefined);

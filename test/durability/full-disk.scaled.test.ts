@@ -131,7 +131,7 @@ describe("a volume that is full to its last byte", () => {
 
     const readAll = async (stream: string, from: bigint) => {
       const values: Uint8Array[] = [];
-      for (let next = from; ; ) {
+      for (let next = from; ;) {
         const start = { at: { case: "offset", value: next } } as const;
         const { batches, nextOffset, highWatermark } = await connection.client.log.read({ stream, start });
         values.push(...batches.flatMap(({ records }) => records.map(({ value }) => value)));
@@ -288,7 +288,7 @@ function fillingDisk(ending: string, fill: () => void): Disk {
  * may hit the full volume itself.
  */
 async function appendUntilDiskFull(append: () => Promise<void>): Promise<void> {
-  for (const end = performance.now() + againMs; ; ) {
+  for (const end = performance.now() + againMs; ;) {
     const error = await firstRejection(append);
     const { code, message } = error;
     const [detail] = error.findDetails(ErrorDetailSchema);
@@ -305,7 +305,7 @@ async function appendUntilDiskFull(append: () => Promise<void>): Promise<void> {
  * appends could use up the journal in between.
  */
 async function firstRejection(append: () => Promise<void>): Promise<ConnectError> {
-  for (const end = performance.now() + againMs; performance.now() < end; ) {
+  for (const end = performance.now() + againMs; performance.now() < end;) {
     try {
       await append();
     } catch (error) {
@@ -317,7 +317,7 @@ async function firstRejection(append: () => Promise<void>): Promise<ConnectError
 }
 
 async function untilTaken(append: () => Promise<void>): Promise<void> {
-  for (const end = performance.now() + againMs; ; ) {
+  for (const end = performance.now() + againMs; ;) {
     try {
       await append();
       return;

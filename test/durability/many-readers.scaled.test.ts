@@ -82,7 +82,7 @@ test("10,000 readers get each record while a slow and a stalled one lag, and mem
     const resident: number[] = [];
     let sent = 0;
     const deliver = async (count: number) => {
-      for (const end = sent + count; sent < end; ) {
+      for (const end = sent + count; sent < end;) {
         await appendLines(node.url, stream, marked(sent++, valueBytes));
         await until(
           () => deliveries >= sent * readerCount,

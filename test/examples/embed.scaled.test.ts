@@ -92,7 +92,7 @@ for (const [runtime, command] of Object.entries(runtimes)) {
       const { body } = await fetch(`${url}/log/v1/streams/orders/records?follow=true`, { signal: leave.signal });
       await (await fetch(`${url}/orders`, { method: "POST", body: "a cup" })).text();
       const reader = body?.pipeThrough(new TextDecoderStream()).getReader();
-      for (let events = ""; !events.includes("a cup"); ) {
+      for (let events = ""; !events.includes("a cup");) {
         const part = await reader?.read();
         assert.ok(part?.value !== undefined, events);
         events += part.value;

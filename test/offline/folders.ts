@@ -97,7 +97,7 @@ export function segmentsOf(data: string, id: number): string[] {
 export function batchesIn(data: string, segment: string): { position: number; length: number; index: number }[] {
   const bytes = fs.readFileSync(path.join(data, segment));
   const batches: { position: number; length: number; index: number }[] = [];
-  for (let position = 0; position < bytes.length; ) {
+  for (let position = 0; position < bytes.length;) {
     const length = headerBytes + bytes.readUInt32LE(position + 12);
     batches.push({ position, length, index: Number(bytes.readBigUInt64LE(position + 24)) });
     position += length;

@@ -74,7 +74,7 @@ function payloadOf(value: Uint8Array): Uint8Array {
 /** The numbers of a stream's records. */
 async function numbersOf(stream: Stream): Promise<number[]> {
   const numbers: number[] = [];
-  for (let next = stream.logStart; next < stream.highWatermark; ) {
+  for (let next = stream.logStart; next < stream.highWatermark;) {
     const read = await stream.read({ startOffset: next, maxBytes: 1 << 20, controlBatches: false });
     for (const { batch } of read.batches) {
       for (const { value } of fromBinary(RecordsSchema, batch.payload).records) {

@@ -73,7 +73,7 @@ async function serving<T>(
 /** The first byte of each record's value, from the log start on. */
 async function valuesOf(client: Connection["client"], stream: string): Promise<number[]> {
   const values: number[] = [];
-  for (let next = 0n; ; ) {
+  for (let next = 0n; ;) {
     const answer = await client.log.read({ stream, start: { at: { case: "offset", value: next } } });
     values.push(...answer.batches.flatMap(({ records }) => records.map(({ value }) => value[0] ?? -1)));
     next = answer.nextOffset;

@@ -59,7 +59,7 @@ test("concurrent reads and tails get their own bytes, while others are canceled"
   const work = clients().flatMap((log) =>
     streams.flatMap((stream) => {
       const read = async () => {
-        for (let offset = 0; offset < batches; ) {
+        for (let offset = 0; offset < batches;) {
           const request = { stream, start: from(offset), form: Form.PAYLOAD };
           const canceled = log.read(request, { signal: AbortSignal.timeout(2) }).catch(() => {});
           const response = await log.read(request);

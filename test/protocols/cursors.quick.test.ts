@@ -111,7 +111,7 @@ describe("cursors", () => {
     }
     const list = async (stream: string, pageSize: number) => {
       const names: string[] = [];
-      for (let pageToken = ""; ; ) {
+      for (let pageToken = ""; ;) {
         const page = await ask(any(), "ConsumerService/ListCursors", { stream, pageSize, pageToken });
         const cursors = (page["cursors"] ?? []) as JsonObject[];
         assert.ok(cursors.length <= pageSize);

@@ -23,7 +23,7 @@ async function call(path: string, text: string) {
   const answer = await rawRequest(node.url, { path, headers, body: Buffer.from(text) });
   const groups = answer.body.toString().match(/.{4}/g) ?? [];
   const frames: Buffer[] = [];
-  for (let rest = Buffer.concat(groups.map((group) => Buffer.from(group, "base64"))); rest.length > 0; ) {
+  for (let rest = Buffer.concat(groups.map((group) => Buffer.from(group, "base64"))); rest.length > 0;) {
     const end = 5 + rest.readUInt32BE(1);
     frames.push(rest.subarray(5, end));
     rest = rest.subarray(end);

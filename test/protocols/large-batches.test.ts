@@ -29,7 +29,7 @@ function batchOf(first: number, records: number, bytes: number): Uint8Array {
     );
   const each = Math.floor(bytes / records) - 16;
   // Larger lengths take more bytes to encode, so the last record may need another attempt.
-  for (let last = each; ; ) {
+  for (let last = each; ;) {
     const batch = ofSize(each, last);
     if (batch.length === bytes) return batch;
     last += bytes - batch.length;
@@ -78,7 +78,7 @@ function numbersIn({ records = [], payload = "", startOffset = "0", skip = 0, ta
 
 async function readAll(caller: Caller, stream: string, more: JsonObject): Promise<number[]> {
   const numbers: number[] = [];
-  for (let offset = "0"; offset !== String(count); ) {
+  for (let offset = "0"; offset !== String(count);) {
     const { answers, error } = await caller.call("LogService/Read", { stream, start: { offset }, ...more });
     assert.equal(error, undefined, `${caller.name} from ${offset}: ${error?.message}`);
     const [answer] = answers as unknown as [{ batches: Batch[]; nextOffset: string }];

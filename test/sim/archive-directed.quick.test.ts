@@ -31,7 +31,7 @@ class Directed extends ArchiveCluster {
   readonly outside = this.store.clientOf(new SimClock(this.world.timeline, () => true));
 
   async fill(ledger: ArchiveLedger, records: number): Promise<void> {
-    for (const end = ledger.end + records; ledger.end < end; ) if (!(await this.append(ledger))) await this.wait(100);
+    for (const end = ledger.end + records; ledger.end < end;) if (!(await this.append(ledger))) await this.wait(100);
   }
 
   /** A stream whose records are mostly in the archive only. */

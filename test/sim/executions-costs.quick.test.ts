@@ -171,7 +171,7 @@ describe("disk space", () => {
       machine.fill();
       // Fill the disk until the journal can't grow by even one minimal frame.
       for (const bytes of [100_000, 3000]) {
-        for (let isFull = false; !isFull; ) {
+        for (let isFull = false; !isFull;) {
           const label = `${acknowledged.length}`;
           await append(log, label, bytes).then(
             () => acknowledged.push(label),

@@ -18,8 +18,8 @@ for (const isDormant of [false, true]) {
       const { nodes, timeline, tally } = world;
       if (isDormant) await processOf(leader).streams.meta.append({ kind: "featureUsed", feature: "many_streams" });
       // Sessions stay open once they were needed.
-      for (const leaders = new Set(); leaders.size < 3; ) leaders.add((await firstRecord(world, leader)).writer);
-      for (const leaders = new Set(); leaders.size < 3; ) {
+      for (const leaders = new Set(); leaders.size < 3;) leaders.add((await firstRecord(world, leader)).writer);
+      for (const leaders = new Set(); leaders.size < 3;) {
         await wait(world, 2000);
         const frames = nodes.map((node) => processOf(node).folder.metrics.frames);
         const beginMs = timeline.nowMs;

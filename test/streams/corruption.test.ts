@@ -66,7 +66,7 @@ async function append(client: Connection["client"], stream: string, record: numb
 /** Reads to the end of the stream, or to the first error. */
 async function readOn(client: Connection["client"], from: number) {
   const read: number[] = [];
-  for (let next = BigInt(from); next < records; ) {
+  for (let next = BigInt(from); next < records;) {
     const start = { at: { case: "offset", value: next } } as const;
     const answer = await client.log.read({ stream: "hurt", start }).catch((error: unknown) => ConnectError.from(error));
     if (answer instanceof ConnectError) return { read, rejection: answer };

@@ -37,7 +37,7 @@ const readers: Record<string, Reader> = {
   tail: (served, stream, got) => tail(served, { stream, form: Form.UNSPECIFIED }, got),
   "tail-stored": (served, stream, got) => tail(served, { stream, form: Form.STORED }, got),
   rest: async ({ url }, stream, got) => {
-    for (let from = "0"; Number(from) < names.length; ) {
+    for (let from = "0"; Number(from) < names.length;) {
       const answer = await fetch(`${url}/v1/streams/${stream}/records?from=${from}`, {
         headers: { accept: "text/plain" },
       });
@@ -170,7 +170,7 @@ interface ReadTarget {
 
 async function read({ client }: Served, { stream, form }: ReadTarget, got: Buffer[]): Promise<string> {
   try {
-    for (let next = 0n; next < names.length; ) {
+    for (let next = 0n; next < names.length;) {
       const answer = await client.log.read({ stream, form, start: { at: { case: "offset", value: next } } });
       got.push(...answer.batches.map(bytesOf));
       next = answer.nextOffset;

@@ -83,7 +83,7 @@ export class JsonRpcs {
   /** All records of a stream, with their offsets. */
   async records(stream: string): Promise<{ offset: number; value?: string }[]> {
     const records = [];
-    for (let start: object = { earliest: true }; ; ) {
+    for (let start: object = { earliest: true }; ;) {
       const request = { stream, start, consistency: "CONSISTENCY_LINEARIZABLE" };
       const { batches = [], nextOffset, highWatermark, message } = await this.call("LogService/Read", request);
       assert.equal(message, undefined);

@@ -46,7 +46,7 @@ export async function readByGrpc(url: string, stream: string): Promise<GrpcRecor
       );
     });
   const records: GrpcRecord[] = [];
-  for (let offset = "0"; ; ) {
+  for (let offset = "0"; ;) {
     const answer = await read(offset);
     records.push(...answer.batches.flatMap((batch) => batch.records));
     if (answer.nextOffset === answer.highWatermark) break;

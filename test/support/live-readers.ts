@@ -86,7 +86,7 @@ async function* polls(
   header: string,
   path: (from: number, cursor: string) => string,
 ): AsyncGenerator<string> {
-  for (let from = place.offset, cursor = ""; ; ) {
+  for (let from = place.offset, cursor = ""; ;) {
     const response = await fetch(`${place.url}/v1/${path(from, cursor)}`, { signal: place.signal });
     const text = await response.text();
     assert.ok(response.ok, text);

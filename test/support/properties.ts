@@ -2,7 +2,7 @@
  * fast-check, with the seed of this run. A failure prints the seed.
  * @module
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { seedOfRun } from "./seeded.ts";
 
 fc.configureGlobal({ seed: seedOfRun });

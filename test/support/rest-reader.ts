@@ -24,7 +24,7 @@ interface ReadAnswer {
 }
 
 async function* pages(url: string, stream: string, accept: string): AsyncGenerator<Buffer> {
-  for (let from = "0"; ; ) {
+  for (let from = "0"; ;) {
     const answer = await fetch(`${url}/v1/streams/${stream}/records?from=${from}`, { headers: { accept } });
     const body = Buffer.from(await answer.arrayBuffer());
     assert.equal(answer.status, 200, body.toString());

@@ -56,7 +56,7 @@ export async function upload(
   const puts: Promise<void>[] = [];
   let { first } = list;
   try {
-    for (let start = endOf(list); start.index < endIndex; ) {
+    for (let start = endOf(list); start.index < endIndex;) {
       const piece = await cutPiece(context, replica, start, endIndex);
       if (puts.length === putsAtOnce) await puts.shift();
       const key = objectKeyOf(replica.group, piece.object);

@@ -115,7 +115,7 @@ export class FittingAppender {
   }
 
   async #run(): Promise<void> {
-    for (let isOver = false; !isOver; ) {
+    for (let isOver = false; !isOver;) {
       await this.#appender.ended;
       isOver = await this.#appender.finish().then(
         () => true,

@@ -15,7 +15,7 @@ function feed(batcher: LineBatcher, name: string, chunks: readonly Uint8Array[])
   for (const chunk of chunks) {
     // The next chunk overwrites this one, as reading into one buffer does.
     const reused = new Uint8Array(chunk);
-    for (let at = 0; at < reused.length; ) {
+    for (let at = 0; at < reused.length;) {
       at = batcher.take(reused, at);
       if (batcher.isFull) batches.push(batcher.takeBatch());
     }
@@ -131,13 +131,13 @@ describe("lines that are too long", () => {
 });
 
 describe("round trip of lines", () => {
-  test("any bytes, in any chunks, come out as they went in", () => {
+  test("any bytes, in any chunks, come out as they went in", async () => {
     const byte = fc.oneof(
       { weight: 3, arbitrary: fc.integer({ min: 0, max: 255 }) },
       { weight: 2, arbitrary: fc.constantFrom(10, 13) },
     );
     const chunk = fc.array(byte, { maxLength: 200 }).map((bytes) => Uint8Array.from(bytes));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(chunk), (chunks) => {
         assert.deepEqual(printed(feed(new LineBatcher(), "x", chunks)), Buffer.concat(chunks));
       }),

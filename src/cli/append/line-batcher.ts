@@ -188,7 +188,7 @@ export class LineBatcher {
       return chunk.length;
     }
     let at = start;
-    for (let hasTriedBulk = false; at < chunk.length && !this.isFull; ) {
+    for (let hasTriedBulk = false; at < chunk.length && !this.isFull;) {
       // The bulk path can't take the first line of a batch or of an input: that line needs an origin, and may need
       // headers.
       if (!hasTriedBulk && this.#isPlain && this.#lines.partialBytes === 0 && !this.isEmpty && this.#line > 1) {

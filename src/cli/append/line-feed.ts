@@ -196,7 +196,7 @@ export class LineFeed {
   }
 
   async #takePaced(chunk: Uint8Array, pacer: Pacer, signal: AbortSignal): Promise<void> {
-    for (let at = 0; at < chunk.length; ) {
+    for (let at = 0; at < chunk.length;) {
       const slice = this.#isWhole ? { records: 0, bytes: chunk.length } : pacer.slice(chunk, at);
       if (!(await this.#awaitRateLimit(slice, signal))) return;
       await this.#takeChunk(chunk.subarray(at, at + slice.bytes));

@@ -109,7 +109,7 @@ async function checkStream(client: Client, { name, id, bytes }: Target): Promise
   const bar = await openBar(bytes === 0n ? Number.NaN : Number(bytes), false, { hasRecords: false });
   let streamId = id;
   try {
-    for (let startIndex: bigint | undefined = 0n; startIndex !== undefined; ) {
+    for (let startIndex: bigint | undefined = 0n; startIndex !== undefined;) {
       const request = { name, streamId, startIndex };
       const response: CheckArchiveResponse = await retried(() => client.checkArchive(request));
       checked.objects += Number(response.objects);

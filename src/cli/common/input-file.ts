@@ -15,7 +15,7 @@ export function readAtMost(file: string | typeof standardInput, maxBytes: number
   const buffer = Buffer.allocUnsafe(chunkBytes);
   const chunks: Buffer[] = [];
   try {
-    for (let left = maxBytes; left > 0; ) {
+    for (let left = maxBytes; left > 0;) {
       const count = fs.readSync(descriptor, buffer, 0, Math.min(left, chunkBytes), null);
       if (count === 0) break;
       chunks.push(Buffer.from(buffer.subarray(0, count)));

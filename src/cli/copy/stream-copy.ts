@@ -94,7 +94,7 @@ export class StreamCopy {
       reading.catch(() => {});
       return reading;
     };
-    for (let reading = read(this.end, target.digest); reading !== undefined; ) {
+    for (let reading = read(this.end, target.digest); reading !== undefined;) {
       const records = await reading;
       reading = read(this.end + BigInt(records.count), records.digest);
       await this.#append(target.stream, records);

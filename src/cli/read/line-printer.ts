@@ -17,7 +17,7 @@ const none = Buffer.from("none");
 export class LinePrinter extends RecordPrinter {
   override add(batch: Batch, skip: number, take: number): void {
     const records = recordsToPrint(batch, skip, take);
-    for (let at = 0; at < records.length; ) {
+    for (let at = 0; at < records.length;) {
       if (!this.owesNewline) at = printPlainValues(records, at, true, this.out);
       if (at === records.length) break;
       const { start, end } = recordAt(records, at);

@@ -10,7 +10,7 @@ import { RecordPrinter, recordsToPrint } from "./record-printer.ts";
 export class RawPrinter extends RecordPrinter {
   override add(batch: Batch, skip: number, take: number): void {
     const records = recordsToPrint(batch, skip, take);
-    for (let at = 0; at < records.length; ) {
+    for (let at = 0; at < records.length;) {
       at = printPlainValues(records, at, false, this.out);
       if (at === records.length) break;
       const { start, end } = recordAt(records, at);

@@ -102,7 +102,7 @@ class Scan {
   #word = "";
 
   add(bytes: Uint8Array): void {
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       if (this.#isInString) at = this.#addString(bytes, at);
       else this.#addSyntax(bytes[at++] as number);
     }

@@ -3,14 +3,7 @@ import { isQuotaLimit } from "../../model/quota-limits.ts";
 import { isDeletion, isOverload, RequestError } from "../common/errors.ts";
 
 export type ChatErrorReason =
-  | "failed"
-  | "abandoned"
-  | "gone"
-  | "denied"
-  | "quota"
-  | "unavailable"
-  | "stale"
-  | "tooLarge";
+  "failed" | "abandoned" | "gone" | "denied" | "quota" | "unavailable" | "stale" | "tooLarge";
 
 const reasons: Record<ChatErrorReason, readonly [status: number, message: string]> = {
   failed: [500, "The answer has failed. Try again."],

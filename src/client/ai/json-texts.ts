@@ -46,7 +46,7 @@ function* stretchesOf(value: unknown): Generator<string> {
   for (const [at, between] of outline.split(marker).entries()) {
     yield between;
     const long = longs[at] ?? "";
-    for (let start = 0; start < long.length; ) {
+    for (let start = 0; start < long.length;) {
       const slice = sliceOf(long, start, textMaxLength);
       // Base64 needs no escapes, and so no copy.
       yield /[^ !#-[\]-~]/.test(slice) ? JSON.stringify(slice).slice(1, -1) : slice;

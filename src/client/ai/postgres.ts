@@ -180,7 +180,7 @@ async function inTransaction<Client extends PostgresClient, Result>(
 async function* readRecords(pool: Queryable, table: string, chat: ChatKey, from: number): AsyncGenerator<string> {
   const ofChat = `${table} where owner = $1 and chat = $2`;
   let firstTag: string | undefined;
-  for (let offset = from; ; ) {
+  for (let offset = from; ;) {
     // `octet_length` doesn't load a large value.
     const result = await pool.query(
       `select record, random(),

@@ -147,7 +147,7 @@ export class Route {
   }
 
   async *read(caller: Caller, position: string | undefined): AsyncGenerator<ChatRecord | "restart"> {
-    for (let after = position, more = true; more; ) {
+    for (let after = position, more = true; more;) {
       const page = await this.#query<RecordPage>(caller, { readChat: { after } });
       if (page === undefined) return;
       for (const record of page.records) {

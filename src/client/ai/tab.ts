@@ -230,7 +230,7 @@ export class Tab implements ChatTransport<UIMessage> {
       this.#handedOver = undefined;
     };
     if (this.#view.kind === "unloaded" && !isBusy(chat)) resume(this.#view.error);
-    for (let failures = 0; !signal.aborted; ) {
+    for (let failures = 0; !signal.aborted;) {
       while (isBusy(chat) && !signal.aborted) await pause(busyPollMs, signal);
       const [posted, stopped] = [this.#posted, this.#stopped];
       await stopped;

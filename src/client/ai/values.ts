@@ -26,7 +26,7 @@ export function isEqual(a: unknown, b: unknown): boolean {
 export function valuesIn(value: unknown): number {
   let count = 0;
   // No recursion: a stored message may have any depth.
-  for (const open = [value]; open.length > 0; ) {
+  for (const open = [value]; open.length > 0;) {
     const next = open.pop();
     if (!isObject(next)) continue;
     const children = Array.isArray(next) ? next : Object.values(next);

@@ -55,7 +55,7 @@ export async function keepAlive(
   signal: AbortSignal,
 ): Promise<RequestError | undefined> {
   const { name, settings, contextValues, fence = new Uint8Array(0) } = kept;
-  for (let intervalMs = 0, failedTries = 0, wasLate = false; !signal.aborted; ) {
+  for (let intervalMs = 0, failedTries = 0, wasLate = false; !signal.aborted;) {
     let pauseMs = gapMs;
     const hasTimeout = kept.timeoutMs ?? settings?.writerTimeoutS;
     const quietMs = (!kept.isWatched && intervalMs) || keepAliveAfterMs;

@@ -26,7 +26,7 @@ export async function whenAdmitted<T>(
   signal?: AbortSignal,
   overloadMaxMs = Infinity,
 ): Promise<T> {
-  for (let overloadedMs = 0; ; ) {
+  for (let overloadedMs = 0; ;) {
     try {
       return await request();
     } catch (error) {
@@ -86,7 +86,7 @@ export async function whenAnswered<T>(
   overloadMaxMs = awaitsStart ? Infinity : lastTryMs,
 ): Promise<T> {
   const delayAfter = retryDelays(patientTriesMax, awaitsStart);
-  for (let mayBeDone = false; ; ) {
+  for (let mayBeDone = false; ;) {
     try {
       return await whenAdmitted(request, signal, overloadMaxMs);
     } catch (error) {

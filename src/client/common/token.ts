@@ -13,9 +13,7 @@ import { SharedWork } from "./sharing.ts";
  * as `({ stream, prefix }: TokenRequest = {}) => …`.
  */
 export type TokenSource =
-  | string
-  | (() => string | Promise<string>)
-  | ((request?: TokenRequest) => string | Promise<string>);
+  string | (() => string | Promise<string>) | ((request?: TokenRequest) => string | Promise<string>);
 
 /** The stream or prefix that needs a token of its own. */
 export interface TokenRequest {

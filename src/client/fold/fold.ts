@@ -100,7 +100,7 @@ async function* statesOf<State, Value>(
     }
   }
 
-  for (let failures = 0; ; ) {
+  for (let failures = 0; ;) {
     try {
       // A lagging node may lack the snapshot that allowed a trim. Only then does the reload need a leader.
       const atLeastOffset = trimmedAt === undefined ? undefined : BigInt(trimmedAt + 1);

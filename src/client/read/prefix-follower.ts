@@ -264,7 +264,7 @@ export class PrefixFollower {
   async #watch(signal: AbortSignal): Promise<void> {
     const { prefix, includes, events } = this.#options;
     let isLost = false;
-    for (let failedTries = 0; !signal.aborted; ) {
+    for (let failedTries = 0; !signal.aborted;) {
       const watchdog = new Watchdog(signal);
       let delayMs = silenceMaxMs;
       try {

@@ -216,7 +216,7 @@ export class ClusterTransport implements Transport {
     /** The error of a try that may have taken effect. It must not be reported as a call that reached no node. */
     let lost: unknown;
     const tried = new Set<Node>();
-    for (let redirects = 0; ; ) {
+    for (let redirects = 0; ;) {
       const home = pinned ?? (!call && stream && this.#homeOf(stream, tried, /^(Keep|Close)/.test(method)));
       const { node, isDirect } = home
         ? { node: home, isDirect: false }

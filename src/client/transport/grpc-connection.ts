@@ -1,7 +1,7 @@
 /**
  * The HTTP/2 connection of `grpc()` to one address. It replaces the session manager of `@connectrpc/connect-node`, which
- * can't tell a request that was never sent from a lost response, has no timeout for connecting, reads certificates only
- * once, and keeps the connection's flow-control window at 64 KiB.
+ * can't tell a request that was never sent from a lost response, reads certificates only once, and
+ * keeps the connection's flow-control window at 64 KiB.
  * @module
  */
 
@@ -52,9 +52,7 @@ export class GrpcConnection {
     const stream = session.http2.request({ ...headers, ":method": method, ":path": path });
     session.calls.add(stream);
     stream.once("close", () => session.calls.delete(stream));
-    // Connect would wait forever for the response to a stream that closes without an error code.
-    const onClose = () => stream.rstCode || stream.emit("error", new Error("the call ended without a response"));
-    return stream.once("close", onClose).once("response", () => stream.off("close", onClose));
+    return stream;
   }
 
   /** Connect calls this to postpone pings. */

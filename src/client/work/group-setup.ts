@@ -93,7 +93,7 @@ export async function setUpSubscription(
     const why = `the pattern covers the dead-letter stream "${settings.deadLetters}"`;
     throw invalidWork(name.stream, why, "Choose a name outside the pattern", "dead_letter_stream");
   }
-  for (let failedTries = 0; ; ) {
+  for (let failedTries = 0; ;) {
     try {
       const known = await findSubscription(client, name, signal);
       if (onClose && known?.events === PushEvents.CLOSES) fixed.events = known.events;

@@ -262,7 +262,7 @@ export class Leases {
 
 /** Waits for the handlers that are being started, as long as they finish at once and add their offsets. */
 async function gathered(offsets: readonly bigint[]): Promise<void> {
-  for (let count = 0; count < offsets.length; ) {
+  for (let count = 0; count < offsets.length;) {
     count = offsets.length;
     for (let left = 3 * startMicrotasks; left > 0; left--) await undefined;
   }

@@ -131,7 +131,7 @@ async function spread(context: AdminContext): Promise<Iterable<readonly Placemen
   await groups.read(context.dependencies.clock, context.streams.catalogue.scan());
   const cluster = { voters: context.voters(), alive: (node: NodeId) => context.isUp(node) };
   return (function* () {
-    for (let hasMore = true; hasMore; ) {
+    for (let hasMore = true; hasMore;) {
       const planned = evenLeaders(groups.sample(plannedMax), cluster, plannedMax);
       hasMore = planned.length === plannedMax;
       yield planned.map(({ id, nodes }) => ({ id, nodes }));

@@ -61,9 +61,9 @@ const worlds = fc
     return { placement: steps.at(-1)?.placement ?? [], disks, copies: [...copies.values()], holders, down };
   });
 
-test("following the status discards no running copy, and no better copy on a node that it didn't name", () => {
+test("following the status discards no running copy, and no better copy on a node that it didn't name", async () => {
   let recoveries = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(worlds, (world) => {
       const named = advisedNodes(world);
       const running = named.filter((node) => !world.down.includes(node));
@@ -75,8 +75,8 @@ test("following the status discards no running copy, and no better copy on a nod
   assert.ok(recoveries > 50, `only ${recoveries} histories led to a recovery`);
 });
 
-test("a recovery keeps the best copy that is left, whichever nodes the operator names", () => {
-  fc.assert(
+test("a recovery keeps the best copy that is left, whichever nodes the operator names", async () => {
+  await fc.assert(
     fc.property(worlds, fc.subarray(nodes, { minLength: 1 }), (world, named) => void recoversSafely(world, named)),
     runs,
   );

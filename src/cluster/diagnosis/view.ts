@@ -18,8 +18,7 @@ export interface Sample {
 }
 
 export type AskedActivity =
-  | { readonly ok: true; readonly value: Activity }
-  | { readonly ok: false; readonly why: string };
+  { readonly ok: true; readonly value: Activity } | { readonly ok: false; readonly why: string };
 
 export interface View {
   readonly time: string;

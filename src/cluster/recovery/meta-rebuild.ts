@@ -95,7 +95,7 @@ async function visitBatches(
   end: number,
   visit: (batch: StoredBatch) => void,
 ): Promise<void> {
-  for (let next = start; next < end; ) {
+  for (let next = start; next < end;) {
     const batches = await log.read({ from: { index: next }, belowIndex: end, maxBytes: readBytes });
     for (const batch of batches) visit(batch);
     next = present(batches.at(-1), `batch ${next} of ${metaName} exists`).index + 1;

@@ -91,7 +91,7 @@ async function awaitObservers(member: Member, observers: readonly NodeId[]): Pro
 /** Undefined if the node hasn't opened its catalogue yet, or lacks pages of it. */
 async function catalogueOf({ others, clusterId }: Member, node: NodeId): Promise<Catalogue | undefined> {
   let catalogue: Catalogue | undefined;
-  for (let from = 0; ; ) {
+  for (let from = 0; ;) {
     const request = { group: metaGroup, from, maxBytes: rangeBytes };
     const range = await others.ask(node, (transport) => askRange(transport, clusterId, request));
     if (range === undefined) return undefined;
@@ -109,7 +109,7 @@ async function catalogueOf({ others, clusterId }: Member, node: NodeId): Promise
 /** The rebuilt catalogue, whose log has no change yet. */
 async function ownCatalogue(log: GroupLog, checkpoint: StoredBatch): Promise<Catalogue> {
   const catalogue = present(catalogueAfter(checkpoint, undefined), "a checkpoint of _meta has the catalogue");
-  for (let index = checkpoint.index + 1; catalogue.lacksPages; ) {
+  for (let index = checkpoint.index + 1; catalogue.lacksPages;) {
     const batches = await log.read({ from: { index }, belowIndex: log.durableEnd.index, maxBytes: rangeBytes });
     index = present(batches.at(-1), "a rebuilt catalogue has all its pages").index + 1;
     for (const batch of batches) catalogueAfter(batch, catalogue);

@@ -7,15 +7,7 @@ import type { GetCallerResponse } from "../../wire/gen/tailrace/v1/access_pb.ts"
 import { Store, useStore } from "./store.ts";
 
 export type Operation =
-  | "contribute"
-  | "append"
-  | "view"
-  | "read"
-  | "create"
-  | "configure"
-  | "delete"
-  | "observe"
-  | "administer";
+  "contribute" | "append" | "view" | "read" | "create" | "configure" | "delete" | "observe" | "administer";
 
 /** The caller that the views belong to. Undefined before the first response, and after a rejection ends the view. */
 export const caller = new Store<GetCallerResponse | undefined>(undefined);

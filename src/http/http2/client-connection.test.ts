@@ -299,8 +299,8 @@ describe("whatever a server sends", () => {
     return { server, frames: server.frames(), events: server.events() };
   };
 
-  test("the result doesn't depend on how the bytes are chunked", () => {
-    fc.assert(
+  test("the result doesn't depend on how the bytes are chunked", async () => {
+    await fc.assert(
       fc.property(anyFrames, fc.array(fc.nat({ max: 100 })), (frames, lengths) => {
         const bytes = join(...frames);
         const whole = serve([bytes]);
@@ -310,9 +310,9 @@ describe("whatever a server sends", () => {
     );
   });
 
-  test("any bytes, in any chunks, give responses or an error, and need little memory", () => {
+  test("any bytes, in any chunks, give responses or an error, and need little memory", async () => {
     const anyBytes = withFaults(anyFrames.map((frames) => join(...frames)));
-    fc.assert(
+    await fc.assert(
       fc.property(anyBytes, fc.array(fc.nat({ max: 60 })), (bytes, lengths) => {
         const server = Http2Server.ready();
         for (let i = 0; i < 4; i++) server.request(bytesOf("a body"));
@@ -326,8 +326,8 @@ describe("whatever a server sends", () => {
     );
   });
 
-  test("each request ends exactly once", () => {
-    fc.assert(
+  test("each request ends exactly once", async () => {
+    await fc.assert(
       fc.property(anyFrames, (frames) => {
         const { server, events } = serve(frames);
         server.connection.disconnected();
@@ -342,9 +342,9 @@ describe("whatever a server sends", () => {
     );
   });
 
-  test("bytes that are not HTTP/2 cause an error within one frame", () => {
+  test("bytes that are not HTTP/2 cause an error within one frame", async () => {
     const anyBytes = fc.uint8Array({ minLength: 9, maxLength: 200 }).filter((bytes) => bytes[3] !== FrameType.settings);
-    fc.assert(
+    await fc.assert(
       fc.property(anyBytes, fc.array(fc.nat({ max: 30 })), (bytes, lengths) => {
         const server = new Http2Server();
         server.send(...cutBytes(join(bytes, new Uint8Array(frameMinMaxBytes)), lengths));
@@ -354,10 +354,10 @@ describe("whatever a server sends", () => {
   });
 });
 
-test("calls between both sides arrive whole, with any windows and any chunks", () => {
+test("calls between both sides arrive whole, with any windows and any chunks", async () => {
   const anyCall = fc.record({ bytes: fc.nat({ max: 300 }), isWhole: fc.boolean() });
   const sizes = fc.record({ output: fc.integer({ min: 1, max: 400 }), window: fc.integer({ min: 1, max: 100 }) });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(anyCall, { maxLength: 8 }), sizes, fc.array(fc.nat({ max: 50 })), (calls, size, cuts) => {
       const bodies = new Map<number, string>();
       const client = new Http2Server({ outputMaxBytes: size.output });
@@ -366,7 +366,7 @@ test("calls between both sides arrive whole, with any windows and any chunks", (
           connection.respond(streamId, responseHeaders(200, []), bytesOf(bodies.get(streamId) ?? ""));
       });
       const move = () => {
-        for (let isMoving = true; isMoving; ) {
+        for (let isMoving = true; isMoving;) {
           const up = client.connection.take();
           for (const bytes of up) for (const piece of cutBytes(bytes, cuts)) server.connection.receive(piece);
           const down = server.connection.take();

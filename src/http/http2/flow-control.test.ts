@@ -47,8 +47,8 @@ const responseSteps = fc.array(
   { maxLength: 40 },
 );
 
-test("responses respect the client's windows, and arrive whole once those are large enough", () => {
-  fc.assert(
+test("responses respect the client's windows, and arrive whole once those are large enough", async () => {
+  await fc.assert(
     fc.property(responseSteps, fc.integer({ min: 1, max: 100 }), (steps, outputMaxBytes) => {
       const client = Http2Client.ready({ outputMaxBytes });
       // A first response leaves 100 bytes of the connection's window.
@@ -114,8 +114,8 @@ const requestSteps = fc.array(
   { maxLength: 60 },
 );
 
-test("the windows of requests are restored, however the calls end", () => {
-  fc.assert(
+test("the windows of requests are restored, however the calls end", async () => {
+  await fc.assert(
     fc.property(requestSteps, (steps) => {
       const windowBytes = 70_000;
       const client = Http2Client.ready({ connectionWindowBytes: windowBytes, streamWindowBytes: windowBytes });

@@ -22,8 +22,8 @@ const anyFrame: fc.Arbitrary<Frame> = fc.record(
   { noNullPrototype: true },
 );
 
-test("frames are read as they were written, however the bytes are chunked", () => {
-  fc.assert(
+test("frames are read as they were written, however the bytes are chunked", async () => {
+  await fc.assert(
     fc.property(
       fc.array(anyFrame, { maxLength: 8 }),
       fc.array(fc.nat({ max: 70 }), { maxLength: 20 }),

@@ -211,8 +211,8 @@ test("a path that is repeatedly sent as a literal is decoded each time", () => {
 
 const anyText = fc.string({ unit: fc.constantFrom("a", "-", "Z", " ", "~", "\x80", "\xff"), maxLength: 300 });
 
-test("encoded response headers can be decoded", () => {
-  fc.assert(
+test("encoded response headers can be decoded", async () => {
+  await fc.assert(
     fc.property(
       fc.constantFrom(200, 404, 503),
       fc.array(fc.tuple(fc.oneof(anyText, fc.constantFrom("content-type", "date")), anyText)),
@@ -231,8 +231,8 @@ test("a response header with a line break is rejected", () => {
   assert.throws(() => responseHeaders(200, [["x", "a\r\nb: c"]]), /a header has a character/);
 });
 
-test("any bytes are decoded or are an error", () => {
-  fc.assert(
+test("any bytes are decoded or are an error", async () => {
+  await fc.assert(
     fc.property(fc.array(fc.uint8Array({ maxLength: 40 })), (blocks) => {
       const decoder = new HeaderDecoder(options);
       try {

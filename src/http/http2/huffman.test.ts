@@ -38,8 +38,8 @@ for (const { name, hex } of rejected)
     assert.throws(() => decode(bytesOf(hex)), isCompressionError);
   });
 
-test("any bytes are decoded within decodedMaxBytes, or are an error", () => {
-  fc.assert(
+test("any bytes are decoded within decodedMaxBytes, or are an error", async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 50 }), (bytes) => {
       try {
         assert.ok(decode(bytes).length <= decodedMaxBytes(bytes.length));

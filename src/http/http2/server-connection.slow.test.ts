@@ -696,8 +696,8 @@ function cutHeaders(streamId: number, at: number): Uint8Array[] {
 describe("whatever a client sends", () => {
   const options = { concurrentStreamsMax: 3, outputMaxBytes: 200 };
 
-  test("the result doesn't depend on how the bytes are chunked", () => {
-    fc.assert(
+  test("the result doesn't depend on how the bytes are chunked", async () => {
+    await fc.assert(
       fc.property(anyFrames, fc.array(fc.nat({ max: 100 })), (frames, lengths) => {
         const bytes = join(preface, settings(), ...frames);
         const results = [[bytes], cutBytes(bytes, lengths)].map((pieces) => {
@@ -710,7 +710,7 @@ describe("whatever a client sends", () => {
     );
   });
 
-  test("any bytes, in any chunks, get responses or an error, and need little memory", () => {
+  test("any bytes, in any chunks, get responses or an error, and need little memory", async () => {
     const begun = anyFrames.map((frames) => join(preface, settings(), ...frames));
     const noise = fc.uint8Array({ maxLength: 300 });
     const anyBytes = fc.oneof(
@@ -718,7 +718,7 @@ describe("whatever a client sends", () => {
       { weight: 3, arbitrary: fc.tuple(begun, noise).map((parts) => join(...parts)) },
       noise,
     );
-    fc.assert(
+    await fc.assert(
       fc.property(anyBytes, fc.array(fc.nat({ max: 60 })), (bytes, lengths) => {
         const client = new Http2Client(options, (connection, streamId, event) => {
           answer(connection, streamId, event);
@@ -739,8 +739,8 @@ describe("whatever a client sends", () => {
     );
   });
 
-  test("it gets responses or an error, and each call ends once", () => {
-    fc.assert(
+  test("it gets responses or an error, and each call ends once", async () => {
+    await fc.assert(
       fc.property(anyFrames, (frames) => {
         const client = new Http2Client(options, (connection, streamId, event) => {
           answer(connection, streamId, event);

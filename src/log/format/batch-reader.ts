@@ -113,7 +113,7 @@ export function readBatch(bytes: Uint8Array, group: number, hash: Hash): StoredB
 /** Whole batches, as in a segment, that this process has made or verified. */
 export function readBatches(bytes: Uint8Array, group: number, hash: Hash): StoredBatch[] {
   const batches: StoredBatch[] = [];
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const batch = present(readBatch(bytes.subarray(at), group, hash), `the batch at byte ${at} is invalid`);
     batches.push(batch);
     at += batchBytes(batch);

@@ -11,8 +11,8 @@ const frames = fc.array(
   { minLength: 1, maxLength: 60 },
 );
 
-test("the arena returns what was written at a position, or nothing", () => {
-  fc.assert(
+test("the arena returns what was written at a position, or nothing", async () => {
+  await fc.assert(
     fc.property(frames, fc.integer({ min: 16, max: 21 }), fc.nat({ max: 9 }), (written, capacity, first) => {
       const arena = new FrameArena({
         capacity: capacity * blockBytes,

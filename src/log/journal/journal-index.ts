@@ -110,7 +110,7 @@ export async function removeJournalIndex(disk: Disk, folder: string): Promise<nu
 
 /** Restores the unflushed batches of each group. Returns false unless they match the clean frame exactly. */
 function restoreUnflushed({ groups }: JournalReplay, bytes: Uint8Array): boolean {
-  for (let next = 0; next < bytes.length; ) {
+  for (let next = 0; next < bytes.length;) {
     const group = groups.get(readU64(bytes, next));
     if (!group) return false;
     group.unflushed = UnflushedBatches.decode(bytes, next + at.groupBytes);

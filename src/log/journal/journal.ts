@@ -272,7 +272,7 @@ export class Journal {
   }
 
   async #writeStart(contributor: Contributor): Promise<void> {
-    for (let all = false; !all; ) {
+    for (let all = false; !all;) {
       const frame = this.#begin(this.#reclaimReserveBytes);
       all = frame ? contributor.contribute(frame) : false;
       if (!frame || (!all && frame.records === 0)) {

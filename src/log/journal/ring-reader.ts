@@ -15,7 +15,7 @@ export async function readRing(
   into: Uint8Array,
 ): Promise<void> {
   let at = 0;
-  for (let i = 0; i < entries.length; ) {
+  for (let i = 0; i < entries.length;) {
     const first = entries[i];
     if (!first) break;
     const inMemory = journal.bytesAt(first.ringPosition, first.bytes);

@@ -113,7 +113,7 @@ export async function readTable(
   let [position, crc] = [0, owner.crcKey];
   await withFile(disk, tablePath(folder, name.number), async (file) => {
     let buffer = new Uint8Array(0);
-    for (const sizeBytes = await file.size(); position + tableFile.blockHeaderBytes <= sizeBytes; ) {
+    for (const sizeBytes = await file.size(); position + tableFile.blockHeaderBytes <= sizeBytes;) {
       const length = readU32(await readAt(file, position, tableFile.blockHeaderBytes), tableFile.lengthAt);
       if (length < tableFile.blockHeaderBytes || position + length > sizeBytes) return;
       if (length > buffer.length) buffer = new Uint8Array(length + 4096);
@@ -130,7 +130,7 @@ export async function readTable(
 }
 
 function load(block: Uint8Array, into: PackedLogs, { hasValues }: { hasValues: boolean }): void {
-  for (const reader = new RowReader(block, tableFile.blockHeaderBytes); reader.at < reader.end; ) {
+  for (const reader = new RowReader(block, tableFile.blockHeaderBytes); reader.at < reader.end;) {
     const id = reader.number();
     const length = reader.number();
     const body = block.subarray(reader.at, reader.at + length);

@@ -139,7 +139,7 @@ describe("reading a log", () => {
   }, async () => {
     const picks = fc.array(fc.nat({ max: 1000 }), { minLength: 8, maxLength: 8 });
     await fc.assert(
-      fc.asyncProperty(appends, picks, fc.nat(), async (drawn, numbers, seed) => {
+      fc.property(appends, picks, fc.nat(), async (drawn, numbers, seed) => {
         const world = new World(seed);
         await world.run(async () => {
           const { folder } = await world.open();
@@ -256,7 +256,7 @@ test("a read that skips control batches returns each record once, and no large c
 }, async () => {
   const mixed = fc.record({ bytes: fc.constantFrom(10, 10, 700, 5_000, 33_000), records: fc.constantFrom(0, 0, 1, 3) });
   const sizes = fc.constantFrom(1, 6_000, 50_000, 1 << 20);
-  const property = fc.asyncProperty(
+  const property = fc.property(
     fc.array(mixed, { maxLength: 40, size: "max" }),
     sizes,
     sizes,

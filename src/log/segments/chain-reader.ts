@@ -67,7 +67,7 @@ export class ChainReader {
   ): Promise<{ position: number; end: End | LogPosition; invalid?: InvalidBatch }> {
     const { sizeBytes, hash } = this.#segment;
     let end: End | LogPosition = after;
-    for (let goesOn = true; goesOn && position < sizeBytes; ) {
+    for (let goesOn = true; goesOn && position < sizeBytes;) {
       const batch = await this.#read(position);
       if ("why" in batch) return { position, end, invalid: batch };
       const why =

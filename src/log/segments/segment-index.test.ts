@@ -39,8 +39,8 @@ function withoutKind({ isControl: _, ...entry }: IndexedBatch): Omit<IndexedBatc
 }
 
 describe("a segment's index", () => {
-  test("lists all control batches", () => {
-    fc.assert(
+  test("lists all control batches", async () => {
+    await fc.assert(
       fc.property(batches, (all) => {
         const index = indexOf(all);
         assert.deepEqual(
@@ -51,8 +51,8 @@ describe("a segment's index", () => {
     );
   });
 
-  test("has the first batch, and one for every 4 KiB", () => {
-    fc.assert(
+  test("has the first batch, and one for every 4 KiB", async () => {
+    await fc.assert(
       fc.property(batches, (all) => {
         let next = 0;
         const kept = all.filter(({ position }) => {
@@ -68,15 +68,15 @@ describe("a segment's index", () => {
     );
   });
 
-  test("finds an entry at most 4 KiB plus one batch before the wanted batch", () => {
-    fc.assert(
+  test("finds an entry at most 4 KiB plus one batch before the wanted batch", async () => {
+    await fc.assert(
       fc.property(batches, fc.nat(), (all, pick) => {
         const index = indexOf(all);
         const target = all[pick % all.length];
         assert.ok(target);
         for (const key of ["baseOffset", "index", "appendTimeMicros", "position"] satisfies IndexKey[]) {
-          const first = all.find((entry) => entry[key] >= target[key]);
-          const from = index.lastBelow(key, target[key])?.position ?? 0;
+          const first: typeof target | undefined = all.find((entry) => entry[key] >= target[key]);
+          const from: number = index.lastBelow(key, target[key])?.position ?? 0;
           assert.ok(first && from <= first.position, key);
           const before = all.findLast((entry) => entry.position < first.position);
           if (before) assert.ok(before.position - from < 4096 || from > before.position, key);
@@ -85,8 +85,8 @@ describe("a segment's index", () => {
     );
   });
 
-  test("can be read back from its file", () => {
-    fc.assert(
+  test("can be read back from its file", async () => {
+    await fc.assert(
       fc.property(batches, (all) => {
         const index = indexOf(all);
         const file = index.toFile(of.group, of.segment, systemHash);

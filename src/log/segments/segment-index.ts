@@ -120,7 +120,7 @@ export class SegmentIndex {
     minBytes: number,
   ): number | undefined {
     const controls = this.#controls;
-    for (let index = fromIndex; ; ) {
+    for (let index = fromIndex; ;) {
       const control = controls[countWhile(controls.length, (i) => (controls[i] ?? index) < index)];
       if (control === undefined) return undefined;
       const next = this.#countBelow("index", control + 1);

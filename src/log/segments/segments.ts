@@ -139,10 +139,7 @@ export class Segments {
   async read(from: Wanted, limit: ReadLimit): Promise<StoredBatch[]> {
     // Removing segments replaces the array, so this reference keeps all its segments during the read.
     const segments = this.#segments;
-    for (
-      let at = await lastBelow(segments, { key: from.key, value: searchEnd(from) });
-      at < countNonEmpty(segments);
-    ) {
+    for (let at = await lastBelow(segments, { key: from.key, value: searchEnd(from) }); at < countNonEmpty(segments);) {
       const segment = present(segments[at], "the segment found by the search is missing");
       const next = segments[at + 1];
       try {

@@ -39,8 +39,8 @@ function pushes() {
   });
 }
 
-test("the unflushed batches agree with a plain array", () => {
-  fc.assert(
+test("the unflushed batches agree with a plain array", async () => {
+  await fc.assert(
     fc.property(steps, fc.nat({ max: 1000 }), fc.nat({ max: 2 ** 45 }), (changes, startIndex, firstOffset) => {
       const unflushed = new UnflushedBatches(startIndex);
       const naive = new NaiveBatches(startIndex);
@@ -116,7 +116,7 @@ function agrees(unflushed: UnflushedBatches, naive: NaiveBatches): void {
     const found = unflushed.firstAtTime(micros);
     // Times are stored in milliseconds and saturate. The result may be too early, but never too late.
     assert.ok(found <= first, `time ${micros}`);
-    const saturates = middle.micros - (entries[0]?.micros ?? 0) >= 0xffff_ffff * 1000;
+    const saturates: boolean = middle.micros - (entries[0]?.micros ?? 0) >= 0xffff_ffff * 1000;
     const before = entries[found - 1 - startIndex];
     assert.ok(saturates || !before || before.micros < micros, `time ${micros}`);
   }

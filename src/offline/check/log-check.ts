@@ -176,7 +176,7 @@ class LogCheck {
       // Pause the walk at the flushed position, so that the loop below can compare the chain's end with the journal.
       return this.#found.end.index !== flushed.end.index && !this.#isAtRecordedEnd;
     };
-    for (let position = 0; ; ) {
+    for (let position = 0; ;) {
       if (this.#found.end.index === flushed.end.index && flushed.segment === first) this.#checkFlushed(name, position);
       if (position >= sizeBytes) return await this.#ended(segment);
       if (this.#isAtRecordedEnd) {

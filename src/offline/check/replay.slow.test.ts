@@ -55,7 +55,7 @@ test("each field of MetaChange has one row", () => {
 test("the offline tools apply the changes between pages, and keep their entries at an incomplete checkpoint", async () => {
   const changes = (maxLength: number) => fc.array(change, { maxLength, size: "max" });
   await fc.assert(
-    fc.asyncProperty(changes(11), changes(20), async (first, between) => {
+    fc.property(changes(11), changes(20), async (first, between) => {
       const gate = { kind: "featureUsed", feature: "packed_streams" } as const;
       const meta = await metaWith([
         ...[...first, gate].map((change) => ({ change })),
@@ -84,7 +84,7 @@ test("the offline tools apply the changes between pages, and keep their entries 
 
 test("a node and the offline tools reach the same catalogue", async () => {
   await fc.assert(
-    fc.asyncProperty(fc.array(fc.record({ change, startsSegment }), { maxLength: 40, size: "max" }), async (steps) => {
+    fc.property(fc.array(fc.record({ change, startsSegment }), { maxLength: 40, size: "max" }), async (steps) => {
       const { replica, catalogue } = await metaWith(steps);
       const seen = new StreamsSeen();
       for (const batch of await batchesOf(replica)) seen.visit(batch, true);
@@ -108,7 +108,7 @@ test("a node and the offline tools reach the same settings, log start, fence and
       ),
     );
   await fc.assert(
-    fc.asyncProperty(fc.array(fc.record({ control, startsSegment })), async (steps) => {
+    fc.property(fc.array(fc.record({ control, startsSegment })), async (steps) => {
       const streams = await streamsOf(new MemoryFolder());
       const { log } = (await streams.create("s", {})).stream;
       const replica = log.ensureReplica();

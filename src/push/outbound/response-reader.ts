@@ -40,7 +40,7 @@ export class ResponseReader {
   readonly #headers = new Map<string, string>();
 
   read(data: Buffer): Progress {
-    for (let at = 0; at < data.length; ) {
+    for (let at = 0; at < data.length;) {
       const isSkipping = this.#skipBytes > 0;
       const end = isSkipping
         ? Math.min(at + this.#skipBytes, data.length)

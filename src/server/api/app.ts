@@ -123,7 +123,7 @@ export function createApp(api: FrontContext, options: AppOptions): App {
     if (result instanceof Promise || !request.isAnswered) void send(request, result);
   }
 
-  /** Never rejects, although a program's middleware may throw a value that Hono passes on. */
+  /** Never rejects, although a program's error handler may throw. */
   async function send(request: WebRequest, result: ReturnType<Serve>): Promise<void> {
     let response: Response | undefined;
     try {

@@ -7,6 +7,9 @@
 import { Code } from "@connectrpc/connect";
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import type { Context } from "hono";
+import type { Result } from "hono/router";
+import type { H, RouterRoute } from "hono/types";
+import { assert } from "../../base/assert.ts";
 import { waitAtMost } from "../../base/sleep.ts";
 import type { TrustedProxies } from "../../host/trusted-proxies.ts";
 import type { Exchange } from "../../http/exchange.ts";
@@ -39,8 +42,7 @@ export class Mounting {
 
   /** @param path The route, without the prefix at which the app is mounted. Undefined if no route matched. */
   serve(c: Context, path: string | undefined, serve: (exchange: Exchange) => void): Response | Promise<Response> {
-    // Use `c.req.routePath`, because the helpers of hono/route fail if the host server has its own copy of Hono.
-    const prefixSegments = path === undefined ? 0 : segmentsOf(c.req.routePath) - segmentsOf(path);
+    const prefixSegments = path === undefined ? 0 : segmentsOf(routePathOf(c)) - segmentsOf(path);
     const exchange = this.#exchangeOf(c, urlOf(c.req.raw, prefixSegments));
     if (exchange === undefined) return withoutTrailers(this.#api.pipeline.nextCallId());
     this.#open.add(exchange);
@@ -75,6 +77,20 @@ export class Mounting {
       "";
     return new FetchExchange(c.req.raw, { ...options, remoteAddress });
   }
+}
+
+/**
+ * The pattern of the matched route, with the host server's prefix. `routePath()` of hono/route fails if the host server
+ * has its own copy of Hono, because each copy keeps the matches under its own symbol.
+ */
+function routePathOf({ req }: Context): string {
+  // Hono 4 has a public getter.
+  if ("routePath" in req && typeof req.routePath === "string") return req.routePath;
+  const [key] = Object.getOwnPropertySymbols(Object.getPrototypeOf(req));
+  const matches: Result<[H, RouterRoute]> | undefined = key && Reflect.get(req, key);
+  const route = matches?.[0][req.routeIndex]?.[0][1];
+  assert(route !== undefined, "the host server's version of Hono doesn't expose the matched route");
+  return route.path;
 }
 
 function segmentsOf(path: string): number {

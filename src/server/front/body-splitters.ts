@@ -45,7 +45,7 @@ export function* wholePayload(body: Uint8Array, format: BodyFormat): Steps<Uint8
     if (writer.byteLength > payloadMaxBytes) return;
     writer.add(bytes, start, end, format.fields?.encode(bytes.subarray(start, end)));
   });
-  for (let at = 0; at < body.length; ) {
+  for (let at = 0; at < body.length;) {
     const heldBytes = writer.byteLength + splitter.partialBytes;
     at = splitter.addStep(body, at);
     if (at < body.length) yield Math.max(0, writer.byteLength + splitter.partialBytes - heldBytes);
@@ -153,7 +153,7 @@ class LineSplitter extends Splitter {
   add(chunk: Uint8Array): void {
     if (this.position < headBytes) this.#checkEncoding(chunk);
     if (this.#shapeHead !== undefined) this.#checkShape(this.#shapeHead, chunk);
-    for (let at = 0; at < chunk.length; ) at = this.values.takeLine(chunk, at);
+    for (let at = 0; at < chunk.length;) at = this.values.takeLine(chunk, at);
     this.position += chunk.length;
   }
 
@@ -192,7 +192,7 @@ class ArraySplitter extends Splitter {
   #isEscaped = false;
 
   add(chunk: Uint8Array): void {
-    for (let at = 0; at < chunk.length; ) {
+    for (let at = 0; at < chunk.length;) {
       if (this.#state === "in element") at = this.#takeElement(chunk, at);
       else if (this.#takePunctuation(chunk[at], this.position + at)) at++;
       else this.#state = "in element";

@@ -22,7 +22,7 @@ function sliceOf(payload: Uint8Array, recordCount: number, skip = 0): BatchSlice
   return { batch, skip, take: recordCount - skip };
 }
 
-test("a batch has the JSON of protobuf-es, even if its records repeat fields", () => {
+test("a batch has the JSON of protobuf-es, even if its records repeat fields", async () => {
   const bytes = fc.oneof(fc.uint8Array(), fc.constant(new Uint8Array(3_001)));
   const headers = fc.array(fc.record({ name: fc.constantFrom("a", '"é\n', "\ufeffa"), value: bytes }), {
     maxLength: 2,
@@ -34,7 +34,7 @@ test("a batch has the JSON of protobuf-es, even if its records repeat fields", (
   const record = fc
     .array(part, { maxLength: 2 })
     .map((parts) => new BinaryWriter().uint32(recordsTag).bytes(joinBytes(parts)).finish());
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(record, { minLength: 1 }),
       fc.nat(1),

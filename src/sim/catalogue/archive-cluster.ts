@@ -93,7 +93,7 @@ export class ArchiveCluster {
 
   /** Reads a replica from its log start to its end, and checks every record. Rejects with the first error. */
   async readAll(ledger: ArchiveLedger, stream: LocalStream): Promise<void> {
-    for (let offset = await stream.resolve({ at: "earliest" }); offset < ledger.end; ) {
+    for (let offset = await stream.resolve({ at: "earliest" }); offset < ledger.end;) {
       const read = await stream.read({ startOffset: offset, maxBytes: 1_000, controlBatches: false });
       ledger.checkRead(offset, read);
       must(read.nextOffset > offset, `a replica of stream ${ledger.id} ends at offset ${offset}`);

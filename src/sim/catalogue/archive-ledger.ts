@@ -86,7 +86,7 @@ export class ArchiveLedger {
   #endOffsetOf(key: string, bytes: Uint8Array): number {
     if (key.endsWith(".page")) return endOf(decodePage(bytes)).offset;
     let end = 0;
-    for (let at = 0; ; ) {
+    for (let at = 0; ;) {
       const batch = readBatch(bytes.subarray(at), this.id, systemHash);
       if (batch === undefined) return end;
       if (batch.recordCount > 0) end = batch.baseOffset + batch.recordCount;

@@ -30,7 +30,7 @@ export class TimedWriter {
 
   async live(world: CatalogueWorld, random: SimRandom, untilMs: number): Promise<void> {
     const { timeline, nodes } = world;
-    for (let failedMs = 0; timeline.nowMs < untilMs; ) {
+    for (let failedMs = 0; timeline.nowMs < untilMs;) {
       const sentMs = timeline.nowMs;
       const leaders = nodes.filter((node) => !node.isPaused && node.leads(this.id));
       const stream = leaders[random.between(0, Math.max(leaders.length - 1, 0))]?.process?.streams.byId(this.id);

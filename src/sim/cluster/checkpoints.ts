@@ -20,7 +20,7 @@ export async function checkCheckpoints(log: GroupLog): Promise<number> {
   const producers = new Producers(undo);
   const starts: TermStart[] = [];
   let [voters, appendTimeMicros, checked] = ["", 0, 0];
-  for (let next = log.base.index; next < log.durableEnd.index; ) {
+  for (let next = log.base.index; next < log.durableEnd.index;) {
     const batches = await log.read({ from: { index: next }, belowIndex: log.durableEnd.index, maxBytes: 1 << 20 });
     for (const batch of batches) {
       const { index, term, producer, kind, baseOffset: startOffset, recordCount } = batch;

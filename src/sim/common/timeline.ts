@@ -38,7 +38,7 @@ export class Timeline {
     const heap = this.#heap;
     this.#order += 1;
     heap.push({ atMs, order: this.#order, happen });
-    for (let at = heap.length - 1; at > 0; ) {
+    for (let at = heap.length - 1; at > 0;) {
       const parent = (at - 1) >>> 1;
       if (!this.#isBefore(at, parent)) return;
       this.#swap(at, parent);
@@ -61,7 +61,7 @@ export class Timeline {
     const last = heap.pop();
     if (!next || !last || heap.length === 0) return next;
     heap[0] = last;
-    for (let at = 0; ; ) {
+    for (let at = 0; ;) {
       const [left, right] = [2 * at + 1, 2 * at + 2];
       let least = at;
       if (left < heap.length && this.#isBefore(left, least)) least = left;

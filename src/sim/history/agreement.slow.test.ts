@@ -26,9 +26,9 @@ const lied = (controls: boolean) =>
     .map(([story, all]) => all.reduce((changed, [lie, which, how]) => lie(changed, which, how), story));
 
 describe("the two checkers", () => {
-  test("find no violation in a valid history", { timeout }, () => {
+  test("find no violation in a valid history", { timeout }, async () => {
     const seed = chooseSeed("right histories");
-    fc.assert(
+    await fc.assert(
       fc.property(stories({ controls: true }), (story) => {
         assert.deepEqual(violations(story), []);
         assert.equal(linearizable(story.history, story.log), true);
@@ -37,10 +37,10 @@ describe("the two checkers", () => {
     );
   });
 
-  test("agree on mutated histories", { timeout }, () => {
+  test("agree on mutated histories", { timeout }, async () => {
     const seed = chooseSeed("histories with lies");
     const found = { right: 0, wrong: 0 };
-    fc.assert(
+    await fc.assert(
       fc.property(lied(true), (story) => {
         const sentences = violations(story);
         const isRight = linearizable(story.history, story.log);
@@ -52,10 +52,10 @@ describe("the two checkers", () => {
     assert.ok(found.right > 400 && found.wrong > 400, `${found.right} were valid, ${found.wrong} invalid`);
   });
 
-  test("agree without the final log, except on violations that only the log shows", { timeout }, () => {
+  test("agree without the final log, except on violations that only the log shows", { timeout }, async () => {
     const seed = chooseSeed("histories without their log");
     const found = { right: 0, wrong: 0, wrongByLogOnly: 0 };
-    fc.assert(
+    await fc.assert(
       fc.property(lied(false), (story) => {
         const isRight = violations(story).length === 0;
         const isExplained = linearizable(story.history);

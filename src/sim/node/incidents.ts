@@ -100,7 +100,7 @@ async function awaitScrub(world: World, victims: readonly Machine[], minMs = fir
   await world.sleep(minMs);
   const isEarly = ({ isOn, rejection, server }: Machine) =>
     isOn && !rejection && (server?.sinceMs ?? world.nowMs) + (server?.node ? 1 : 2) * firstScrubMs > world.nowMs;
-  for (const endMs = world.nowMs + 60_000; victims.some(isEarly) && world.nowMs < endMs; ) await world.sleep(1_000);
+  for (const endMs = world.nowMs + 60_000; victims.some(isEarly) && world.nowMs < endMs;) await world.sleep(1_000);
 }
 
 /** Damages a stream's only voter, in a segment or in the journal. An observer may have an intact copy. */

@@ -24,7 +24,7 @@ export async function shrink<Script, Run extends ScriptedRun<Script>>(
 ): Promise<Run> {
   const kind = kindOf(failed.failure);
   let [best, runs] = [failed, 0];
-  for (let found = true; found && runs < runsMax; ) {
+  for (let found = true; found && runs < runsMax;) {
     found = false;
     for (const script of shorterThan(best.script)) {
       runs += 1;

@@ -67,7 +67,7 @@ export class SimStore {
       this.#call(clock, { method, key }, effect);
     const listing = (folder: string) => this.#listing(folder);
     async function* scan(folder: string): AsyncGenerator<readonly Listed[]> {
-      for (let after = ""; ; ) {
+      for (let after = ""; ;) {
         const page = await call("LIST", folder, () => listing(folder).filter(({ key }) => key > after));
         yield page.slice(0, pageObjects);
         const last = page[pageObjects - 1];

@@ -81,7 +81,7 @@ export async function readOffsets({ log }: NodeClient, stream: string, start = 0
 /** Yields all stored batches of a stream, and verifies their digest chain. */
 export async function* storedBatches({ log }: NodeClient, stream: string): AsyncGenerator<Batch> {
   const chain = new StoredChain();
-  for (let startIndex = 0n; ; ) {
+  for (let startIndex = 0n; ;) {
     const { batches } = await log.read({ stream, start: at(chain.nextOffset), startIndex, form: Form.STORED });
     if (batches.length === 0) return;
     for (const batch of batches) {

@@ -114,7 +114,7 @@ async function readAll({ log, consumers }: NodeClient, user: string) {
     `inbox-${user}`,
     ...["small", "large", "archived", "fork"].map((name) => `users/${user}/${name}`),
   ]) {
-    for (let [next, end] = [0n, 1n]; next < end; ) {
+    for (let [next, end] = [0n, 1n]; next < end;) {
       const read = await log.read({ stream, start: at(Number(next)), consistency: Consistency.LINEARIZABLE });
       for (const { records } of read.batches)
         values.push(...records.map(({ value }) => Buffer.from(value ?? []).toString()));

@@ -126,7 +126,7 @@ test("workers in three languages process each stream in order while workers and 
         if (isLong) console.log(`round ${round}: ${Date.now() - beginMs} ms, ${handledIn(logFile).distinct} done`);
       }
       const records = streams * 3 + streams / 10;
-      for (let done = 0; done < records - 1; ) {
+      for (let done = 0; done < records - 1;) {
         const before = done;
         await until(
           async () => {

@@ -47,7 +47,7 @@ test("unresponsive name servers delay neither startup nor appends, and a seed th
     assert.ok(readyMs < startMaxMs, `the node was ready after ${readyMs} ms`);
     const { client, close } = connectTo(a.url);
     let slowestMs = 0;
-    for (const begin = performance.now(); performance.now() - begin < loadMs; ) {
+    for (const begin = performance.now(); performance.now() - begin < loadMs;) {
       const sentMs = performance.now();
       await client.log.append({ stream: "orders", records: [{ value: new Uint8Array(100) }] });
       slowestMs = Math.max(slowestMs, performance.now() - sentMs);

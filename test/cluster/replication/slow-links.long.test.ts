@@ -121,7 +121,7 @@ for (const commit of [releasedCommit, secondReleasedCommit]) {
 async function watchCatchUp(cluster: Cluster, far: ClusterNode, link: SlowLink): Promise<number> {
   const fromMs = performance.now() + 20 * link.roundTripMs;
   const steps: { readonly atMs: number; readonly batches: number }[] = [];
-  for (let batches = Number.POSITIVE_INFINITY; batches > 0; ) {
+  for (let batches = Number.POSITIVE_INFINITY; batches > 0;) {
     const before = batches;
     await until(async () => {
       await passed(pollMs);

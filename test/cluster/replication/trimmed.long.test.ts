@@ -93,7 +93,7 @@ async function readAll(node: ClusterNode, stream: string) {
     assert.ok(found);
     assert.equal(detail.logStart, found.logStart);
     const batches: { index: bigint; startOffset: bigint; digest: string; payload: string }[] = [];
-    for (let next = Number(found.logStart); next < Number(found.highWatermark); ) {
+    for (let next = Number(found.logStart); next < Number(found.highWatermark);) {
       const answer = await client.log.read({ stream, start: { at: atOffset(next) }, form: Form.PAYLOAD });
       for (const { index, startOffset, digest, payload } of answer.batches) {
         batches.push({ index, startOffset, digest: hex(digest), payload: sha256(payload) });

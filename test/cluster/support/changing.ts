@@ -295,7 +295,7 @@ export class Changing {
     node: string,
   ): Promise<void> {
     const found = new Map<number, Written>();
-    for (let next = logStart; next < highWatermark; ) {
+    for (let next = logStart; next < highWatermark;) {
       const answer = await log.read({ stream: kept, start: { at: atOffset(Number(next)) }, form: Form.PAYLOAD });
       for (const batch of answer.batches) {
         const { baseOffset, value } = seen(batch);

@@ -115,7 +115,7 @@ async function readAll(client: TailraceClient, stream: string): Promise<LogBatch
   const { stream: found } = await client.streams.getStream({ name: stream });
   assert.ok(found);
   const log: LogBatch[] = [];
-  for (let next = 0; BigInt(log.length) < found.nextIndex; ) {
+  for (let next = 0; BigInt(log.length) < found.nextIndex;) {
     const answer = await client.log.read({
       stream,
       start: { at: atOffset(next) },

@@ -69,7 +69,7 @@ export function flipBit(batch: Buffer): void {
 /** Reads all of a stream by REST. Fails at the first error. */
 export async function readByRest(url: string, stream: string, from = "0"): Promise<string[]> {
   const read: string[] = [];
-  for (let next = from; read.length === 0 || Number(next) < values.length; ) {
+  for (let next = from; read.length === 0 || Number(next) < values.length;) {
     const response = await fetch(`${url}/v1/streams/${stream}/records?from=${next}`, {
       headers: { accept: "text/plain" },
     });

@@ -175,7 +175,7 @@ interface ValuesRequest {
 
 async function valuesIn(url: string, { stream, form, maxBytes }: ValuesRequest): Promise<string[]> {
   const values: string[] = [];
-  for (let isCaughtUp = false; !isCaughtUp; ) {
+  for (let isCaughtUp = false; !isCaughtUp;) {
     const start = { at: { case: "offset", value: BigInt(values.length) } } as const;
     const response = await fetch(`${url}/tailrace.v1.LogService/Read`, {
       method: "POST",

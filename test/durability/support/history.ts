@@ -70,7 +70,7 @@ export class History {
   async #read(log: GroupLog, from: number): Promise<void> {
     assert.ok(from >= log.base.index, `batches below ${log.base.index} are gone before they were read`);
     const belowIndex = log.commit.index;
-    for (let index = from; index < belowIndex; ) {
+    for (let index = from; index < belowIndex;) {
       const batches = await log.read({ from: { index }, belowIndex, maxBytes: readMaxBytes });
       assert.notEqual(batches.length, 0, `batch ${index} can't be read`);
       for (const batch of batches) this.#take(batch);

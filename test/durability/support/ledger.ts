@@ -209,7 +209,7 @@ function readBatches(group: number, baseIndex: number, dump: Uint8Array): Batch[
   const batches: Batch[] = [];
   let digest = bytes.slice(headerBytes + 8, headerBytes + 8 + digestBytes);
   let [index, offset, term, time] = [baseIndex, bytes.length > 0 ? u64(32) : 0, 0, 0];
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const where = `group ${group}, batch ${index}`;
     const [payloadBytes, kind] = [view.getUint32(at + 12, true), view.getUint8(at + 7)];
     const end = at + headerBytes + payloadBytes;

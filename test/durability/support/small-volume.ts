@@ -96,7 +96,7 @@ function run(command: string, ...args: readonly string[]): void {
 
 function writeUntilFull(file: number, piece: Buffer, volumeBytes: number): void {
   try {
-    for (let written = 0; written <= volumeBytes; ) written += fs.writeSync(file, piece);
+    for (let written = 0; written <= volumeBytes;) written += fs.writeSync(file, piece);
   } catch (error) {
     if (error instanceof Error && "code" in error && error.code === "ENOSPC") return;
     throw error;

@@ -84,7 +84,7 @@ async function dumpLog(log: GroupLog, file: number): Promise<FoundGroup> {
 /** Writes a report synchronously. Retries while the pipe is full, because its reader may be busy. */
 function sendReport(report: SubjectReport): void {
   const line = Buffer.from(`${JSON.stringify(report)}\n`);
-  for (let written = 0; written < line.length; ) {
+  for (let written = 0; written < line.length;) {
     try {
       written += fs.writeSync(stdout, line, written);
     } catch (error) {

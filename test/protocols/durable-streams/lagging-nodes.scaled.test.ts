@@ -112,7 +112,7 @@ async function firstControlEvent(node: ClusterNode, target: string): Promise<Ans
   const { status, body } = await fetch(`${node.url}/v1/stream/${target}`);
   assert.ok(body !== null);
   const reader = body.pipeThrough(new TextDecoderStream()).getReader();
-  for (let events = ""; ; ) {
+  for (let events = ""; ;) {
     const { done, value } = await reader.read();
     assert.ok(!done, `${status} without a control event: ${events}`);
     events += value;

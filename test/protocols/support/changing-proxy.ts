@@ -43,7 +43,7 @@ export async function startChangingProxy(upstreamUrl: string): Promise<ChangingP
     response.writeHead(answer.status, answer.headers).end(answer.body);
   });
   const modern = http2.createServer();
-  modern.on("stream", async (stream, headers) => {
+  modern.on("stream", async (stream: http2.ServerHttp2Stream, headers) => {
     const body = await bytesOf(stream);
     const answer = await answerTo(`${headers[":method"]}`, `${headers[":path"]}`, requestHeaders(headers), body);
     stream.respond({ ...answer.headers, ":status": answer.status }, { waitForTrailers: true });

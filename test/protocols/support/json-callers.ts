@@ -74,7 +74,7 @@ function outcomeOf(status: number, body: Uint8Array, isStream: boolean): Outcome
 
 function outcomeOfFrames(body: Buffer): Outcome {
   const answers: JsonObject[] = [];
-  for (let at = 0; at < body.length; ) {
+  for (let at = 0; at < body.length;) {
     const end = at + 5 + body.readUInt32BE(at + 1);
     const message = asObject(JSON.parse(body.toString("utf8", at + 5, end)));
     const isEnd = body[at] === 2;

@@ -19,7 +19,7 @@ export function* payloadOf(body: Uint8Array, mediaType: string, { recordMaxBytes
   if (isWhole) return RecordsWriter.payloadOf(body);
   const writer = new RecordsWriter(body.length + 16);
   const partBytes = Math.ceil(recordMaxBytes / 2);
-  for (let start = 0; start < body.length; ) {
+  for (let start = 0; start < body.length;) {
     const end = characterEnd(body, start + partBytes);
     writer.add(body, start, end);
     start = end;

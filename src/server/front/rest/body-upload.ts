@@ -46,7 +46,7 @@ export class BodyUpload {
 
   /** Resolves when the batch is durable. After a failure only `explain` may be called. */
   async append(batch: BodyBatch): Promise<void> {
-    for (let rest: BodyBatch | undefined = batch; rest !== undefined; ) {
+    for (let rest: BodyBatch | undefined = batch; rest !== undefined;) {
       const [first, later] = divide(rest, this.#batchMaxBytes);
       try {
         this.#count(first, fromBinary(AppendResponseSchema, await this.#appendThrottled(first)));

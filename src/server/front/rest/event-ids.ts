@@ -13,8 +13,7 @@ import { shortDigestBytes } from "../../service/history.ts";
 
 /** Where a reader continues. */
 export type ReaderPosition =
-  | { readonly nextOffset: number; readonly streamId?: number | undefined; readonly digest?: string | undefined }
-  | "end";
+  { readonly nextOffset: number; readonly streamId?: number | undefined; readonly digest?: string | undefined } | "end";
 
 /** @throws {TailraceError} `invalid_field`: `id` is not a valid event id for a request with `count` streams. */
 export function parseEventId(id: string, count: number): ReaderPosition[] {

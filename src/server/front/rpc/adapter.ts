@@ -12,6 +12,7 @@ import type { Exchange, ResponseHeaders } from "../../../http/exchange.ts";
 import { requestHeadersOf } from "../../../http/exchange.ts";
 import {
   acceptedEncodings,
+  compressions,
   decompress,
   encodingHeader,
   encodingName,
@@ -117,6 +118,7 @@ export async function serveByConnect(
       return failure;
     });
     if (completed.status === 405) completed.header.set("allow", handler.allowedMethods.join(", "));
+    addAcceptedEncodings(completed.header, header, failure);
     const headers = Object.fromEntries(completed.header);
     const responseBody = isText && completed.status === 200 ? encodedText(completed.body) : completed.body;
     if (isText) headers["content-type"] = textTypeOf(headers["content-type"] ?? "");
@@ -199,7 +201,7 @@ async function* wholeEnvelopes(body: Chunks, maxBytes: number, prepare: CallHand
     return bytes === message ? envelope : encodeEnvelope(flags, bytes);
   };
   for await (const chunk of body) {
-    for (let at = 0; at < chunk.length; ) {
+    for (let at = 0; at < chunk.length;) {
       const part = chunk.subarray(at, at + missingBytes);
       addChunk(chunks, part);
       at += part.length;
@@ -222,9 +224,7 @@ async function* explained(body: Chunks, explain: (reason: unknown) => ConnectErr
   try {
     yield* body;
   } catch (reason) {
-    const error = explain(reason);
-    if (isUnsupportedEncoding(detailOf(error))) error.metadata.set("accept-encoding", acceptedEncodings);
-    throw error;
+    throw explain(reason);
   }
 }
 
@@ -237,9 +237,19 @@ const messageEncodingHeaders = [
   ["connect-content-encoding", "connect-accept-encoding"],
 ] as const;
 
+/** Lists the supported encodings if the request has another one. connect-es drops these headers from an error. */
+function addAcceptedEncodings(response: Headers, request: Headers, failure: ConnectError | undefined): void {
+  if (failure && isUnsupportedEncoding(detailOf(failure))) response.set("accept-encoding", acceptedEncodings);
+  for (const [name, accepted] of messageEncodingHeaders) {
+    const encoding = request.get(name);
+    if (encoding === "identity" || compressions.some((known) => known.name === encoding)) continue;
+    response.set(accepted, compressions.map((known) => known.name).join(","));
+  }
+}
+
 /**
  * The request's headers, adjusted for the connect-es handlers.
- * - The deadline is removed. `Call` enforces it instead, because the connect-es timer can't handle a long deadline.
+ * - The deadline is removed. `Call` enforces it instead, because the connect-es timer ignores a long deadline.
  * - The handlers compress no bodies, and messages only for clients that compress theirs. Most libraries advertise
  *   compression in every call. Honouring that would compress the same records once for every tail of a stream.
  */

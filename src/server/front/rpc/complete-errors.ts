@@ -96,10 +96,11 @@ function completeTrailers(trailers: Headers, complete: Complete): boolean {
 }
 
 /**
- * Removes an error's metadata from `headers`. A parsed error has all headers of its response as metadata, and writing
- * the error adds them to `headers` again, which would duplicate them.
+ * Removes an error's metadata from `headers`, because writing the error adds it again. The exception is a parsed error:
+ * it has all headers of its response as metadata, and connect-es doesn't write them.
  */
-function withoutMetadataOf({ metadata }: ConnectError, headers: Headers): Headers {
+function withoutMetadataOf({ metadata, isWireError }: ConnectError, headers: Headers): Headers {
+  if (isWireError) return headers;
   for (const name of metadata.keys()) headers.delete(name);
   return headers;
 }

@@ -25,13 +25,15 @@ function expected(request: Uint8Array) {
   return appendCommand(fromBinary(AppendRequestSchema, rest), records, request);
 }
 
-test("a request with only records and a stream decodes to the same command as with protobuf-es", () => {
+test("a request with only records and a stream decodes to the same command as with protobuf-es", async () => {
   const same = (init: MessageInitShape<typeof AppendRequestSchema>) => {
     const request = toBinary(AppendRequestSchema, create(AppendRequestSchema, init));
     assert.deepEqual(atOnce(decodeAppend(request)), expected(request));
   };
-  fc.assert(fc.property(records, stream, (records, stream) => same({ records, stream })));
-  fc.assert(fc.property(records, stream, condition, (records, stream, rest) => same({ records, stream, ...rest })));
+  await fc.assert(fc.property(records, stream, (records, stream) => same({ records, stream })));
+  await fc.assert(
+    fc.property(records, stream, condition, (records, stream, rest) => same({ records, stream, ...rest })),
+  );
 });
 
 test("a stream name that is not UTF-8, or occurs twice, is left to protobuf-es", () => {

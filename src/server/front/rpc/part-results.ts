@@ -67,7 +67,7 @@ async function* outcomesOf<Outcome>(
       });
     }),
   );
-  for (let left = parts.length; left > 0; ) {
+  for (let left = parts.length; left > 0;) {
     while (outcomes.length === 0) await waker.sleep();
     left -= outcomes.length;
     yield outcomes.splice(0);

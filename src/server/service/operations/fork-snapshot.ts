@@ -73,7 +73,7 @@ async function findReplaced(
 ): Promise<LogPlace | undefined> {
   let found: LogPlace | undefined;
   let minOffset = fork.startOffset + 1;
-  for (let from: LogPlace = { startOffset: logStart }; ; ) {
+  for (let from: LogPlace = { startOffset: logStart }; ;) {
     const { batches } = await read(from);
     if (batches.length === 0) return found;
     for (const { batch, skip, take } of batches) {

@@ -197,7 +197,7 @@ async function copy(api: ApiContext, draft: ServedStream, fork: Fork, call: Call
   source.use();
   const release = source.hold();
   try {
-    for (let offset = fork.startOffset; offset < copyEndOf(fork); ) {
+    for (let offset = fork.startOffset; offset < copyEndOf(fork);) {
       const range = { startOffset: offset, endOffset: fork.endOffset };
       const read = () =>
         range.startOffset < fork.endOffset ? readBatch(source, range, limits, call) : readPartial(source, fork, call);

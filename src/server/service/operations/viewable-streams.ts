@@ -35,7 +35,7 @@ export function* partsOf<S extends NamedStream>(
       yield list({ prefix: pattern, after: start, limit: 1 }).streams.filter(({ name }) => name === pattern);
       continue;
     }
-    for (let after: string | undefined = start; after !== undefined; ) {
+    for (let after: string | undefined = start; after !== undefined;) {
       const page = list({ prefix: pattern.slice(0, -1), after, limit });
       yield page.streams;
       after = page.next;

@@ -58,7 +58,7 @@ export async function* watch(api: ApiContext, request: WatchRequest, call: Call)
     await call.race(openStreams(api).listable(call));
     stops.push(() => watched.stop());
     let heartbeatAtMs = clock.monotonicMs() + heartbeatMs;
-    for (let tails = 1; call.ended === undefined; ) {
+    for (let tails = 1; call.ended === undefined;) {
       const wasCaughtUp = watched.isCaughtUp;
       const changes = watched.next();
       for (; watched.count > tails * streamsPerTail; tails++) stops.push(api.clients.tailing(call));

@@ -2,7 +2,7 @@
  * Generates the calls of clients for random histories. Most calls can succeed, and some must be rejected.
  * @module
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { AppendOperation, BatchId, Consistency, FenceOperation, Moment, ReadOperation } from "../history.ts";
 import { endOf, type State } from "../model.ts";
 

@@ -4,7 +4,7 @@
  * All digests are equal, because the sequential log has none.
  * @module
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { AppendOperation, LogBatch, Moment, Operation, ReadOperation } from "../history.ts";
 import { endOf, judge, recordsOf, type State, written } from "../model.ts";
 import { failed, moment, seen, unknown } from "./build.ts";

@@ -102,7 +102,7 @@ class Fields {
   readonly #values: [number, Uint8Array | bigint][] = [];
 
   constructor(bytes: Uint8Array) {
-    for (const reader = new BinaryReader(bytes); reader.pos < reader.len; ) {
+    for (const reader = new BinaryReader(bytes); reader.pos < reader.len;) {
       const [field, type] = reader.tag();
       if (type === WireType.LengthDelimited) this.#values.push([field, reader.bytes()]);
       else if (type === WireType.Varint) this.#values.push([field, BigInt(reader.uint64())]);

@@ -77,7 +77,7 @@ export interface Stored {
 export async function batchesOf(server: string, stream: string): Promise<Stored[][]> {
   const all: Stored[][] = [];
   const bytes = (base64 = "") => Buffer.from(base64, "base64").toString("latin1");
-  for (let from = "0"; ; ) {
+  for (let from = "0"; ;) {
     const response = await fetch(`${server}/v1/streams/${stream}/records?from=${from}`);
     const page = (await response.json()) as { batches: { records: Stored[] }[] };
     if (response.status === 404) return [];

@@ -15,12 +15,12 @@ const npmFlags = "--prefix . --ignore-scripts --no-audit --no-fund";
 /** The client's types must also work with this version. */
 export const olderTypeScript = "5.9.3";
 
-/** Other versions of the AI SDK than the checkout's. Only a long test needs the newest. */
+/** Versions of the AI SDK that are installed outside the checkout. Only a long test needs the newest. */
 export const aiSdks = {
   pinned: new Download("ai-sdks", {
-    what: "the AI SDK in the versions 5, 6 and 7.1.21",
+    what: "the AI SDK in the versions 5, 6 and 7.1.27",
     needs: ["npm"],
-    script: `npm install ${npmFlags} ai5@npm:ai@5.0.299 ai6@npm:ai@6.0.347 ai@7.1.21`,
+    script: `npm install ${npmFlags} ai5@npm:ai@5.0.299 ai6@npm:ai@6.0.347 ai@7.1.27`,
   }),
   newest: new Download("ai-newest", {
     what: "today's newest AI SDK (only with --long)",
@@ -86,8 +86,8 @@ export const downloads = {
     what: "the AI SDK's providers for OpenAI, Anthropic, Google and compatible services",
     needs: ["npm"],
     script:
-      `npm install ${npmFlags} @ai-sdk/openai-compatible@3.0.105 @ai-sdk/openai@4.0.145 ` +
-      "@ai-sdk/anthropic@4.0.129 @ai-sdk/google@4.0.139 zod@4.6.7",
+      `npm install ${npmFlags} @ai-sdk/openai-compatible@3.0.112 @ai-sdk/openai@4.0.145 ` +
+      "@ai-sdk/anthropic@4.0.129 @ai-sdk/google@4.0.150 zod@4.7.4",
   }),
   goExample: new Download("go-example", {
     what: "the Go modules of examples/go",

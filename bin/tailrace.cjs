@@ -6,18 +6,6 @@ const { join, sep } = require("node:path");
 
 process.env.UV_THREADPOOL_SIZE ??= "16";
 
-// Node has this method since version 25. Without it, protobuf-es takes half a second to encode a record of 1 MB as JSON.
-if (Uint8Array.prototype.toBase64 === undefined) {
-  Object.defineProperty(Uint8Array.prototype, "toBase64", {
-    configurable: true,
-    writable: true,
-    value({ alphabet = "base64", omitPadding = false } = {}) {
-      const text = Buffer.from(this.buffer, this.byteOffset, this.length).toString(alphabet);
-      return omitPadding ? text.replace(/=+$/, "") : text.padEnd(4 * Math.ceil(text.length / 4), "=");
-    },
-  });
-}
-
 const root = join(__dirname, "..");
 if (existsSync(join(root, "dist"))) {
   void import("../dist/cli/main.js");

@@ -20,7 +20,7 @@ const entries = {
   "./proto": "wire/proto",
 };
 
-/** Node 20 can't `require()` an ES module, so the package has both formats. The keys are conditions of `exports`. */
+/** The package has both formats, for tools that load only CommonJS. The keys are conditions of `exports`. */
 const formats = {
   import: { folder: "esm", type: "module" },
   require: { folder: "cjs", type: "commonjs" },

@@ -22,9 +22,7 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - { node: 20, others: patch }
-          - { node: 22, others: patch, bun: "1.4" }
-          - { node: 24, others: patch }
+          - { node: 26, others: patch, bun: "1.4" }
           - { node: 26, others: patch }
           - { node: latest, others: latest }
     steps:

@@ -62,7 +62,7 @@ export class BucketConnection {
   constructor(url: string, { environment, limits, notify }: ConnectionOptions) {
     this.#limits = limits;
     this.#notify = notify;
-    // With `proxyEnv`, Bun, Deno and Node 24 follow HTTPS_PROXY, HTTP_PROXY and NO_PROXY.
+    // With `proxyEnv`, Bun, Deno and Node follow HTTPS_PROXY, HTTP_PROXY and NO_PROXY.
     const options = { keepAlive: true, timeout: idleMaxMs, lookup: lookupToConnect, proxyEnv: environment };
     const authorities = url.startsWith("https:") && authoritiesIn(environment);
     this.agents = { httpAgent: new http.Agent(options), httpsAgent: new https.Agent({ ...options, ...authorities }) };

@@ -35,8 +35,6 @@ const logger = { debug() {}, info() {}, warn() {}, error() {} };
 export async function findSource(
   options: SourceOptions,
 ): Promise<{ source: CredentialSource; address: ProfileAddress }> {
-  // On Node 20 the SDK would print several lines about its future releases into a node's log.
-  process.env["AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED"] ??= "true";
   const { parseKnownFiles } = await import("@smithy/core/config");
   const profiles = await parseKnownFiles({ ignoreCache: true });
   const named = variableIn(process.env, "AWS_PROFILE");

@@ -9,7 +9,7 @@ export interface Hash {
   sha256Into(parts: readonly Uint8Array[], into: Uint8Array, at: number): void;
 }
 
-/** zlib's CRC-32 (in Node's zlib from 20.15 on) and the runtime's SHA-256. */
+/** zlib's CRC-32 and the runtime's SHA-256. */
 export const systemHash: Hash = {
   crc32: (bytes, start = 0) => zlib.crc32(bytes, start),
   // For a typical batch of 260 bytes, `Bun.SHA256` takes 0.3 us and `crypto.hash` 0.6 us. For 64 KiB, both take 45 us.

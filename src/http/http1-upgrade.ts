@@ -14,8 +14,8 @@ type Listening = readonly [event: string, listener: () => void];
 const parserListeners = new WeakMap<net.Socket, readonly Listening[]>();
 
 /**
- * Passes a socket to the server, and makes its "upgrade" event leave the request's body unparsed. Node 20 and Bun 1.4
- * always do that. Later runtimes have no API for it, and a parsed body can't be put back. Closing the connection instead
+ * Passes a socket to the server, and makes its "upgrade" event leave the request's body unparsed. Bun 1.4
+ * always does that. Other runtimes have no API for it, and a parsed body can't be put back. Closing the connection instead
  * would cost Java's client a connection for each POST.
  */
 export function startParser(server: http.Server, socket: net.Socket): void {

@@ -452,7 +452,7 @@ class ClientSocket implements ClientEvents {
     });
     socket.on("error", (error) => {
       this.#failure ??= error;
-      // On Node 20, an alert after the TLS handshake doesn't close the socket.
+      // Don't rely on the runtime to close the socket after an alert that follows the TLS handshake.
       socket.destroy();
     });
     socket.once(tls === undefined ? "connect" : "secureConnect", () => {

@@ -9,7 +9,7 @@ import { Waker } from "../base/waker.ts";
 
 export type Decoder = Transform & zlib.Zlib;
 
-/** Writes are kept small, because Node.js before 20.17 decompresses a whole write even if nobody reads the output. */
+/** Writes are kept small, which bounds the output if a runtime decompresses a whole write that nobody reads. */
 const writeMaxBytes = 16 << 10;
 
 /** Decodes one compressed stream: a gzip member or a zstd frame, or several if the runtime's decoder joins them. */

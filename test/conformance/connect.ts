@@ -11,13 +11,10 @@ import type { Outcomes } from "./outcomes.ts";
 
 /** The parts of the suite that apply to tailrace. */
 const features = fileURLToPath(new URL("suite.yaml", import.meta.url));
-/** tailrace supports Node 20, which has no zstd. */
-const skippedOnNode = ["--skip", "**/Compression:COMPRESSION_ZSTD/**"];
 
 /** @param program `server.ts` on one of the runtimes. */
-export async function runConnectSuite({ runtime, program }: RuntimeProgram): Promise<Outcomes> {
-  const skipped = runtime === "node" ? skippedOnNode : [];
-  const args = ["--mode", "server", "--conf", features, ...skipped, "--", ...program];
+export async function runConnectSuite({ program }: RuntimeProgram): Promise<Outcomes> {
+  const args = ["--mode", "server", "--conf", features, "--", ...program];
   const child = spawn(downloads.conformance.path("connectconformance"), args, { stdio: ["ignore", "pipe", "pipe"] });
   let output = "";
   for (const stream of [child.stdout, child.stderr]) {

@@ -1,6 +1,5 @@
 /** The package `tailrace-client`: packed by the release workflow, installed into an empty folder, and used from there. */
 import assert from "node:assert/strict";
-import { spawnSync } from "node:child_process";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { after, before, test } from "node:test";
@@ -80,8 +79,8 @@ const programWith = (load: string) => `(async () => {
 })();`;
 
 for (const { runtime, command, file, isThere = true } of [
-  // Node 20.15 can't require an ES module. In later versions this flag has the same effect.
-  { runtime: "node", command: ["node", ...withoutRequireOfModules()], file: "require.cjs" },
+  // The flag makes Node behave like a tool that loads only CommonJS.
+  { runtime: "node", command: ["node", "--no-require-module"], file: "require.cjs" },
   { runtime: "node", command: ["node"], file: "import.mjs" },
   { runtime: "bun", command: [tool("bun"), "--no-install"], file: "import.mjs" },
   { runtime: "deno", command: [tool("deno"), "run", "-A"], file: "import.mjs", isThere: hasDeno },
@@ -158,8 +157,3 @@ test("the adapters load with their frameworks, and the hook is marked for the cl
   assert.equal(run(app, "node", "--input-type=module", "-e", program), "function function\n");
   assert.match(fs.readFileSync(path.join(installed, "esm/client/react.js"), "utf8"), /^"use client"/);
 });
-
-function withoutRequireOfModules(): string[] {
-  const flag = "--no-experimental-require-module";
-  return spawnSync("node", [flag, "--version"]).status === 0 ? [flag] : [];
-}

@@ -1,6 +1,5 @@
 /** Compressed request bodies, on each runtime: the node stores the original bytes. */
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
 import * as fs from "node:fs";
 import * as os from "node:os";
 import * as path from "node:path";
@@ -79,9 +78,6 @@ const broken: { readonly name: string; readonly encoding: string; readonly body:
   { name: "too many encodings", encoding: "gzip, gzip, gzip, gzip, gzip, gzip", body: gzipped },
 ];
 
-/** Node 20 has no zstd. */
-const nodeHasZstd = execFileSync("node", ["-p", "'zstdCompress' in zlib"]).toString().trim() === "true";
-
 interface ErrorBody {
   readonly code: string;
   readonly message: string;
@@ -97,7 +93,6 @@ for (const { runtime, program } of variantsOf(runtimePrograms))
     });
     after(() => node.end("SIGKILL"));
 
-    const hasZstd = runtime !== "node" || nodeHasZstd;
     const post = (stream: string, encoding: string, body: Uint8Array, contentType = "text/plain") =>
       fetch(`${node.url}/v1/streams/${stream}/records`, {
         method: "POST",
@@ -118,7 +113,7 @@ for (const { runtime, program } of variantsOf(runtimePrograms))
     };
 
     test("REST: stores the decompressed body", async () => {
-      for (const { encoding, body, value } of hasZstd ? [...compressed, ...zstd] : compressed) {
+      for (const { encoding, body, value } of [...compressed, ...zstd]) {
         const answer = await post("rest", encoding, body);
         assert.equal(answer.status, 200, `${encoding}: ${await answer.text()}`);
         assert.ok((await lastValue("rest")).equals(value), encoding);
@@ -128,7 +123,7 @@ for (const { runtime, program } of variantsOf(runtimePrograms))
     test("REST: broken bodies are a 400 and store nothing", async () => {
       await post("broken", "identity", hello);
       const cut = { name: "zstd that is truncated", encoding: "zstd", body: zstdHello.subarray(0, -1) };
-      for (const { name, encoding, body } of hasZstd ? [...broken, cut] : broken) {
+      for (const { name, encoding, body } of [...broken, cut]) {
         const answer = await post("broken", encoding, body);
         const { code, message, detail } = (await answer.json()) as ErrorBody;
         assert.deepEqual(
@@ -159,10 +154,10 @@ for (const { runtime, program } of variantsOf(runtimePrograms))
     });
 
     test("REST: an unsupported encoding gets a 415 that lists the supported ones", async () => {
-      for (const encoding of ["compress", "gzip, snappy", ...(hasZstd ? [] : ["zstd"])]) {
+      for (const encoding of ["compress", "gzip, snappy"]) {
         const answer = await post("unknown", encoding, hello);
         const { detail } = (await answer.json()) as ErrorBody;
-        const accepted = `gzip, deflate, br${hasZstd ? ", zstd" : ""}`;
+        const accepted = "gzip, deflate, br, zstd";
         assert.deepEqual(
           [answer.status, answer.headers.get("accept-encoding"), detail.fate],
           [415, accepted, "FATE_NOTHING_WRITTEN"],

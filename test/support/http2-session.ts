@@ -131,8 +131,7 @@ function connect(
     });
     session.once("connect", (_, socket: Socket | undefined) => {
       hasConnected = true;
-      // A server rejects a client's certificate after the handshake. On Node (20) the session then neither fails nor
-      // closes.
+      // A server rejects a client's certificate after the handshake. A runtime may report that only on the socket.
       socket?.once("error", (error) => {
         if (isReady) return;
         failure ??= error;

@@ -154,7 +154,7 @@ async function wholeBody(
   const cancel = () => void reader.cancel().catch(() => {});
   limit.signal.addEventListener("abort", cancel);
   const parts: Uint8Array[] = [];
-  for (let bytes = 0; isPlain || bytes <= decompressedMaxBytes; ) {
+  for (let bytes = 0; isPlain || bytes <= decompressedMaxBytes;) {
     wait?.progressed();
     const { done, value } = await reader.read();
     if (done) return joinBytes(parts);
@@ -366,7 +366,7 @@ async function* messagesOf<O extends DescMessage>(
   const reader = readAhead(response.body)?.getReader();
   const frames = new Frames();
   const cancel = () => void reader?.cancel().catch(() => {});
-  // Cancel the body explicitly: after a garbage collection, the `fetch` of Node 20 and 22 ignores its abort signal.
+  // Cancel the body explicitly: a polyfill or a wrapper of `fetch` may ignore the abort signal.
   limit.signal.addEventListener("abort", cancel);
   if (limit.signal.aborted) cancel();
   try {

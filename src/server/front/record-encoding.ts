@@ -127,7 +127,7 @@ export function* addBatchJson(text: TextSink, meter: StepMeter, slice: BatchSlic
     for (let at = 0; at < batch.payload.length; at += 3 * bufferBytes) {
       const part = batch.payload.subarray(at, at + 3 * bufferBytes);
       if (meter.isDue(part.length)) yield;
-      text.add(base64Of(part));
+      text.add(base64Encode(part));
     }
     text.add('",');
   }
@@ -160,7 +160,7 @@ export function* addRecordsJson(
 function rpcRecordJson({ key, headers, value, time }: DecodedRecord): string {
   const before = keyMember(key) + headersMember(headers, unlessEmpty);
   if (value.length === 0) return `{${(before + timeMember(time)).slice(1)}}`;
-  return `{${before && `${before.slice(1)},`}"value":"${base64Of(value)}"${timeMember(time)}}`;
+  return `{${before && `${before.slice(1)},`}"value":"${base64Encode(value)}"${timeMember(time)}}`;
 }
 
 function unlessEmpty(value: Uint8Array): string {
@@ -169,11 +169,11 @@ function unlessEmpty(value: Uint8Array): string {
 
 /** The value comes first, and empty values are shown. */
 export function restRecordJson({ key, headers, value, time }: DecodedRecord): string {
-  return `{"value":"${base64Of(value)}"${keyMember(key)}${headersMember(headers, valueMember)}${timeMember(time)}}`;
+  return `{"value":"${base64Encode(value)}"${keyMember(key)}${headersMember(headers, valueMember)}${timeMember(time)}}`;
 }
 
 function keyMember(key: DecodedRecord["key"]): string {
-  return key === undefined ? "" : `,"key":"${base64Of(key)}"`;
+  return key === undefined ? "" : `,"key":"${base64Encode(key)}"`;
 }
 
 function headersMember(headers: DecodedRecord["headers"], member: typeof valueMember): string {
@@ -182,15 +182,9 @@ function headersMember(headers: DecodedRecord["headers"], member: typeof valueMe
 }
 
 function valueMember(value: Uint8Array): string {
-  return `,"value":"${base64Of(value)}"`;
+  return `,"value":"${base64Encode(value)}"`;
 }
 
 function timeMember(time: DecodedRecord["time"]): string {
   return time === undefined ? "" : `,"time":"${toJson(TimestampSchema, time)}"`;
 }
-
-/** Without a native `toBase64`, the encoder of protobuf-es is slow. */
-const base64Of: (bytes: Uint8Array) => string =
-  "toBase64" in noBytes
-    ? base64Encode
-    : ({ buffer, byteOffset, length }) => Buffer.from(buffer, byteOffset, length).toString("base64");

@@ -88,7 +88,7 @@ function transportTo(baseUrl: string, connection: GrpcConnection, tokens: Tokens
     async stream(method, signal, timeoutMs, header, input, context) {
       const chosen = tokens?.of(context);
       const limit = new CallLimit(signal, timeoutMs);
-      // Connect leaves a call open when its reader stops, so every way in which the call ends aborts this controller.
+      // Every way in which the call ends aborts this controller, which closes the stream and releases the connection.
       const call = new AbortController();
       const end = () => {
         limit.end();

@@ -19,21 +19,21 @@ def script_for(last, questions):
         return words("The money is on its way." if last.content == "paid" else "I have not paid.")
     if not isinstance(last.content, str):
         return words("What a nice photo.")
-    if match := re.match(r"(?i)pay (.+) \$(\d+)", question):
+    if match := re.prefixmatch(r"(?i)pay (.+) \$(\d+)", question):
         return [{0: DeltaToolCall("pay", json.dumps({"to": match[1], "dollars": int(match[2])}))}]
-    if re.match(r"(?i)recall", question):
+    if re.prefixmatch(r"(?i)recall", question):
         return [f"You said: {', '.join(questions[:-1])}"]
-    if match := re.match(r"(?i)count(?:.* to (\d{1,4}))?", question):
+    if match := re.prefixmatch(r"(?i)count(?:.* to (\d{1,4}))?", question):
         return words(" ".join(str(n + 1) for n in range(int(match[1] or 5000))))
-    if re.match(r"(?i)think", question):
+    if re.prefixmatch(r"(?i)think", question):
         return [*words("Let me think. "), THINKING_S, *words("A slow model is not dead.")]
-    if re.match(r"(?i)fail", question):
+    if re.prefixmatch(r"(?i)fail", question):
         return [*words("This will not end "), RuntimeError("The mock model failed.")]
     return words("This answer comes from Python. Reload the page, open a second tab or kill a node: it continues.")
 
 
 def words(text):
-    return [step for word in re.findall(r"\S+ ?", text) for step in (WORD_S, word)]
+    return [*(WORD_S, word) for word in re.findall(r"\S+ ?", text)]
 
 
 async def recite(messages, _):
@@ -48,7 +48,7 @@ async def recite(messages, _):
                 await asyncio.sleep(step)
             else:
                 yield step
-    except (asyncio.CancelledError, GeneratorExit):
+    except asyncio.CancelledError, GeneratorExit:
         print(f"The mock model was aborted: {json.dumps(questions[-1])}", flush=True)
         raise
 

@@ -21,7 +21,7 @@ test("it has the version of the npm package", () => {
 test("ruff accepts all Python code, and strict mypy the source", options, async () => {
   await run([tool("ruff"), "check", "--no-cache", root]);
   await run([tool("ruff"), "format", "--no-cache", "--check", root]);
-  await run([tool("mypy"), "--strict", "--python-version=3.11", `--cache-dir=${folder}/mypy`, `${source}/src`]);
+  await run([tool("mypy"), "--strict", `--cache-dir=${folder}/mypy`, `${source}/src`]);
 });
 
 test("it installs outside the checkout, from a wheel and a git URL, with pip and uv", options, async () => {

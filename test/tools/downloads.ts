@@ -31,8 +31,6 @@ export const aiSdks = {
 };
 
 /** For the system tests and the conformance suites. */
-const pythonTestFiles = filesIn("clients/python/tests", ["requirements.txt"]);
-
 export const downloads = {
   programs: new Download("programs", {
     what: "Helm, rclone, MinIO, SeaweedFS, grpcurl and actionlint, from conda-forge",
@@ -43,26 +41,22 @@ export const downloads = {
   }),
   grpcio: pythonEnvironment("grpcio", [
     "grpcio==1.86.1",
-    "grpcio-health-checking==1.86.0",
-    "grpcio-reflection==1.86.0",
+    "grpcio-health-checking==1.86.1",
+    "grpcio-reflection==1.86.1",
     "protobuf==7.37.1",
   ]),
   durableStreams: pythonEnvironment("durable-streams", ["durable-streams==0.1.0", "httpx==0.29.0"]),
-  pyJwt: pythonEnvironment("pyjwt", ["pyjwt==2.15.1", "cryptography==51.0.1"]),
+  pyJwt: pythonEnvironment("pyjwt", ["pyjwt==2.16.0", "cryptography==51.0.1"]),
   python: new Download("python", {
     what: "the packages for the Python client's checks and example, and the wheels that installing it needs",
     needs: ["python3"],
-    files: { ...pythonTestFiles, "example.txt": read("examples/fastapi-chat/requirements.txt") },
+    files: {
+      "requirements.txt": read("clients/python/tests/requirements.txt"),
+      "example.txt": read("examples/fastapi-chat/requirements.txt"),
+    },
     script:
-      "python3 -m venv . && bin/pip install -q -r requirements.txt -r example.txt mypy==2.5.0 ruff==0.17.8 uv==0.14.0 && " +
+      "python3 -m venv . && bin/pip install -q -r requirements.txt -r example.txt mypy==2.5.0 ruff==0.17.9 uv==0.14.1 && " +
       "bin/pip download -q -d wheels hatchling==1.33.0 httpx==0.29.0 pyjwt==2.16.0 cryptography==51.0.1",
-  }),
-  oldestPython: new Download("python-3.10", {
-    what: "Python 3.10, with the packages for the Python client's tests",
-    needs: ["micromamba"],
-    files: pythonTestFiles,
-    script:
-      'micromamba create -y -q -p "$PWD/env" -c conda-forge python=3.10 pip && env/bin/python -m pip install -q -r requirements.txt',
   }),
   kubernetesSchemas: pythonEnvironment("kubernetes-validate", ["kubernetes-validate==1.37.0"]),
   npmPackages: new Download("npm-packages", {

@@ -121,23 +121,13 @@ async def test_closing_the_client_ends_a_waiting_reader_with_an_error_and_no_can
         await waiting
 
 
-def start_at_once(loop, work, **options):
-    """`asyncio.eager_task_factory` for Python before 3.12. anyio supports only the real one."""
-    outer, task = asyncio.current_task(), asyncio.Task(work, loop=loop, **options)
-    if outer and "anyio" not in work.cr_code.co_filename:
-        asyncio.tasks._leave_task(loop, outer)
-        loop._ready.pop()._run()
-        asyncio.tasks._enter_task(loop, outer)
-    return task
-
-
 async def test_writers_and_appends_work_with_eager_tasks(client, stream):
     async def write(name):
         async with client.stream(name).writer() as writer:
             await writer.write("a")
         return await contents(client.stream(name))
 
-    asyncio.get_running_loop().set_task_factory(getattr(asyncio, "eager_task_factory", start_at_once))
+    asyncio.get_running_loop().set_task_factory(asyncio.eager_task_factory)
     try:
         assert await asyncio.gather(*(write(f"{stream.name}/{n}") for n in range(3))) == [(["a"], "done")] * 3
         assert await asyncio.gather(*(stream.append("a") for _ in range(3))) == [0, 1, 2]

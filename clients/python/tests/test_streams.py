@@ -3,7 +3,7 @@
 import asyncio
 import socket
 import time
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta, timezone
 
 import pytest
 from conftest import contents
@@ -16,7 +16,7 @@ async def test_a_stream_is_created_described_listed_and_deleted(client, stream):
     assert await stream.describe() is None
     created = await stream.create(idle_ttl=timedelta(hours=1), content_type="application/json")
     assert await stream.create(idle_ttl=3600, content_type="application/json") == created
-    assert abs(datetime.now(timezone.utc) - created.created) < timedelta(minutes=1)
+    assert abs(datetime.now(UTC) - created.created) < timedelta(minutes=1)
     with pytest.raises(tailrace.StreamExistsError):
         await stream.create(idle_ttl=5)
     assert [await stream.append("1", "2"), await stream.append(b"3")] == [0, 2]
@@ -49,12 +49,12 @@ async def test_a_read_starts_anywhere_and_spans_responses(stream):
 
 async def test_append_accepts_the_records_of_a_read(client, stream):
     headers = (("trace", b"\xff\x00"), ("trace", b""), ("tailrace-due", b"2020-01-01T00:00:00Z"))
-    times = [datetime.min.replace(tzinfo=timezone.utc), datetime.max.replace(tzinfo=timezone.utc)]
+    times = [datetime.min.replace(tzinfo=UTC), datetime.max.replace(tzinfo=UTC)]
     eastern = datetime(2020, 1, 1, 2, 0, 0, 1, timezone(timedelta(hours=2)))
     await stream.append(NewRecord(b"\xfe", b"\x80", headers, times[0]), NewRecord("", "", {"a": "ü"}, times[1]))
     await stream.append(NewRecord("c", time=eastern), "plain")
     records = [record async for record in stream.read()]
-    assert abs(datetime.now(timezone.utc) - records[3].time) < timedelta(minutes=5)
+    assert abs(datetime.now(UTC) - records[3].time) < timedelta(minutes=5)
 
     copy = client.stream(f"{stream.name}/copy")
     await copy.append(*records)

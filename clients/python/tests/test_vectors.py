@@ -38,7 +38,7 @@ def folded(records):
 
 def parts_of(token):
     signed = jwt.algorithms.ECAlgorithm(jwt.algorithms.ECAlgorithm.SHA256)
-    header, claims, signature = (base64.urlsafe_b64decode(f"{part}==") for part in token.split("."))
+    header, claims, signature = (base64.urlsafe_b64decode(part, padded=False) for part in token.split("."))
     assert signed.verify(token.rpartition(".")[0].encode(), PRIVATE_KEY.public_key(), signature)
     return json.loads(header), json.loads(claims)
 
@@ -69,6 +69,13 @@ def test_a_key_works_as_people_save_it():
     encoded = [KEY.encode(encoding) for encoding in ("utf-8", "utf-8-sig", "utf-16")]
     quoted = [f"'{KEY}'\r\n", json.dumps(indented), indented.replace("\n", "\\n"), f"\ufeff{KEY}"]
     for key in [json.loads(KEY), base64.encodebytes(KEY.encode()).decode(), *encoded, *quoted]:
+        assert parts_of(sign_token(key, "alice"))[1]["sub"] == "alice"
+
+
+@pytest.mark.parametrize("line_break", ["\\n", "\\r\\n"])
+def test_a_key_in_base64_may_have_an_escaped_line_break_after_its_padding(line_break):
+    for length in (3 * len(KEY) + 1, 3 * len(KEY) + 2):
+        key = base64.b64encode(KEY.ljust(length).encode()).decode() + line_break
         assert parts_of(sign_token(key, "alice"))[1]["sub"] == "alice"
 
 

@@ -86,7 +86,7 @@ async def test_a_stop_cancels_the_block(stream, pause_s):
             await asyncio.sleep(pause_s)
     await stopping
     assert writer.close_reason == "stopped"
-    assert sys.version_info < (3, 11) or asyncio.current_task().cancelling() == 0
+    assert asyncio.current_task().cancelling() == 0
 
 
 async def test_400_quiet_writers_hold_few_calls_and_a_stop_does_not_wait_for_their_end(client, stream):

@@ -71,7 +71,7 @@ class AppendQueues:
 
     async def _send(self, name: str, batch: list[_Call]) -> None:
         """Gives each call its offset. Stops retrying when all calls are cancelled."""
-        records = [record for call in batch for record in call.records]
+        records = [*call.records for call in batch]
         conditions = {"expectedOffset": batch[0].expected_offset, "streamId": batch[0].stream_id}
         sending = self._nodes.spawn(self._send_once({"stream": name, "records": records, **conditions}))
         asyncio.gather(*(call.offset for call in batch), return_exceptions=True).add_done_callback(sending.cancel)

@@ -10,7 +10,7 @@ import os
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 from ._errors import Json, StreamNotFoundError, TailraceError
 from ._keep_alives import KeepAlives
@@ -142,7 +142,7 @@ def message_of(record: str | bytes | NewRecord | Record) -> Json:
     if record.time is not None:
         if record.time.utcoffset() is None:
             raise ValueError(f"Cannot store the time {record.time}: it has no time zone. Give it a tzinfo")
-        message["time"] = record.time.astimezone(timezone.utc).isoformat().replace("+00:00", "Z")
+        message["time"] = record.time.astimezone(UTC).isoformat().replace("+00:00", "Z")
     return message
 
 

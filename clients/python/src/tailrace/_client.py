@@ -12,7 +12,7 @@ from ._append_queue import AppendQueues
 from ._appends import Appends, NewRecord, message_of
 from ._errors import CloseReason, Json, StreamNotFoundError, close_reason_field, close_reason_of
 from ._nodes import Nodes, Token
-from ._reader import Reader, Record, Start, datetime_of
+from ._reader import Reader, Record, Start
 from ._subscription import set_up_subscription
 from ._worker import LeasedRecord, Worker, WorkOptions, default_retry_delay, log_error
 from ._writer import Writer
@@ -60,7 +60,7 @@ class Client:
         self._appends = Appends(self._nodes)
         self._queues = AppendQueues(self._nodes, self._appends)
 
-    def stream(self, name: str) -> "Stream":
+    def stream(self, name: str) -> Stream:
         """Makes no call."""
         if not isinstance(name, str):
             raise TypeError(f"Cannot name a stream with {name!r}. Pass a str")
@@ -150,7 +150,7 @@ class Client:
         """Stops workers. Gives appends, writers and chats 5 s to finish, then closes their streams as failed."""
         await self._nodes.aclose()
 
-    async def __aenter__(self) -> "Client":
+    async def __aenter__(self) -> Client:
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -252,7 +252,7 @@ def _info_of(stream: Json) -> StreamInfo:
     return StreamInfo(
         name=stream["name"],
         id=int(stream.get("id", 0)),
-        created=datetime_of(stream.get("created", "1970-01-01T00:00:00Z")),
+        created=datetime.fromisoformat(stream.get("created", "1970-01-01T00:00:00Z")),
         start_offset=int(stream.get("logStart", 0)),
         next_offset=int(stream.get("highWatermark", 0)),
         close_reason=close_reason_of(stream) if stream.get("closed") else None,

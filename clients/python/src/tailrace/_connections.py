@@ -94,8 +94,9 @@ class Connections:
     async def _run(self, post: Post, exchange: _Exchange) -> httpx.Response:
         slots = self._slots[post.is_poll]
         try:
-            await asyncio.wait_for(slots.acquire(), post.timeout.pool if slots.locked() else None)
-        except asyncio.TimeoutError:
+            async with asyncio.timeout(post.timeout.pool if slots.locked() else None):
+                await slots.acquire()
+        except TimeoutError:
             raise httpx.PoolTimeout(f"{_REQUESTS_MAX} requests are open") from None
         try:
             return await self._exchange(post, exchange)

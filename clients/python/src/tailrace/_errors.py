@@ -87,7 +87,7 @@ def error_in(body: Any) -> TailraceError | None:
         is_passing = body["code"] in ("unavailable", "deadline_exceeded", "canceled")
         kind = _CLASSES.get(detail.get("reason", "").removeprefix("REASON_"))
         return (kind or (UnavailableError if is_passing else TailraceError))(body["message"], detail)
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         return None
 
 

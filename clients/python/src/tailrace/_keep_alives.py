@@ -29,8 +29,8 @@ _PASSING_STATUSES = (401, 429, 502, 503, 504)
 @dataclass(eq=False)
 class _Waiting:
     target: Json
-    joined: "_Joined"
-    outcome: "asyncio.Future[bool | None]"
+    joined: _Joined
+    outcome: asyncio.Future[bool | None]
     """Whether the keep-alive has succeeded. With None, it is sent by itself."""
 
 
@@ -40,7 +40,7 @@ class _Joined:
     unanswered: set[_Waiting] = field(default_factory=set)
     end: float | None = None
     """When the waits end. None until the call is sent."""
-    task: "asyncio.Task[None]" = field(init=False)
+    task: asyncio.Task[None] = field(init=False)
 
 
 class KeepAlives:
@@ -57,10 +57,10 @@ class KeepAlives:
             outcome = await self._join(target, wait_s) if time.monotonic() >= self._separate_until else None
             if outcome is None:
                 # A retry would wait again, and so learn too late that it has met a frozen node too.
-                sending = self._send(target | {"waitMs": round(wait_s * 1000)}, wait_s)
-                await asyncio.wait_for(sending, wait_s + _patience_s(wait_s) + _GATHER_S)
+                async with asyncio.timeout(wait_s + _patience_s(wait_s) + _GATHER_S):
+                    await self._send(target | {"waitMs": round(wait_s * 1000)}, wait_s)
             return outcome is not False
-        except asyncio.TimeoutError:
+        except TimeoutError:
             return False
         finally:
             self._count -= 1
@@ -124,7 +124,8 @@ class KeepAlives:
         with contextlib.suppress(Exception):
             try:
                 # Each result restarts the timeout of the connection.
-                await asyncio.wait_for(self._nodes.stream(path, request, take, timeout_s), timeout_s + 1)
+                async with asyncio.timeout(timeout_s + 1):
+                    await self._nodes.stream(path, request, take, timeout_s)
             except httpx.HTTPStatusError as error:
                 is_missing = error.response.status_code not in _PASSING_STATUSES
         if is_missing:

@@ -13,7 +13,7 @@ import re
 import ssl
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import httpx
 
@@ -23,7 +23,6 @@ from ._repeats import GUARDS, NO_STAMP, SENT_ONCE, STAMP_HEADER, STAMP_TRIES_MAX
 from ._routes import Route, Routes
 
 Token = str | Callable[[], str | Awaitable[str]]
-Result = TypeVar("Result")
 
 PATIENCE_S = 2.0
 """A node that is silent for this long may be frozen. Each further round of the nodes waits twice as long."""
@@ -216,7 +215,7 @@ class Nodes:
                     self._headers = _headers_with(await token if inspect.isawaitable(token) else token)
         return self._headers or {}
 
-    def spawn(self, work: Coroutine[Any, Any, Result]) -> asyncio.Task[Result]:
+    def spawn[Result](self, work: Coroutine[Any, Any, Result]) -> asyncio.Task[Result]:
         """Runs work that outlasts the cancellation of its caller. It begins after the caller's next `await`."""
         self.bind()
         # With an eager task factory, create_task would begin the work at once.

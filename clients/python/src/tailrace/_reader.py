@@ -6,7 +6,7 @@ import json
 import time
 from collections import deque
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import datetime
 from typing import Any, Literal
 
 from ._errors import CloseReason, Json, StreamNotFoundError, close_reason_of
@@ -60,7 +60,7 @@ class Reader:
         self._response: Json | None = None
         self._end_offset: int | None = None
 
-    def __aiter__(self) -> "Reader":
+    def __aiter__(self) -> Reader:
         return self
 
     async def __anext__(self) -> Record:
@@ -85,7 +85,7 @@ class Reader:
             return await asyncio.sleep(_CREATION_POLL_S)
         stream_id = int(response.get("streamId", 0))
         for batch in response.get("batches", ()):
-            append_time = datetime_of(batch["appendTime"])
+            append_time = datetime.fromisoformat(batch["appendTime"])
             for offset, record in enumerate(batch["records"], int(batch.get("startOffset", 0))):
                 position = Position(offset + 1, stream_id, batch["digest"])
                 self._records.append(Record(offset=offset, position=position, **fields_of(record, append_time)))
@@ -101,14 +101,8 @@ def fields_of(record: Json, append_time: datetime | None) -> dict[str, Any]:
         "value": base64.b64decode(record.get("value", "")),
         "key": base64.b64decode(record["key"]) if "key" in record else None,
         "headers": tuple((one["name"], base64.b64decode(one.get("value", ""))) for one in record.get("headers", ())),
-        "time": datetime_of(record["time"]) if "time" in record else append_time,
+        "time": datetime.fromisoformat(record["time"]) if "time" in record else append_time,
     }
-
-
-def datetime_of(text: str) -> datetime:
-    # Python 3.10 parses neither "Z" nor nanoseconds.
-    whole, _, fraction = text.rstrip("Z").partition(".")
-    return datetime.fromisoformat(f"{whole}.{fraction:0<6.6}").replace(tzinfo=timezone.utc)
 
 
 def _start_fields(start: Start) -> Json:

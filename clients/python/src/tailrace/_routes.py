@@ -102,7 +102,7 @@ async def _addresses_of(url: httpx.URL) -> list[str]:
     host, port = url.raw_host.decode(), url.port or (443 if url.scheme == "https" else 80)
     try:
         infos = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
-    except (OSError, ValueError, RuntimeError):
+    except OSError, ValueError, RuntimeError:
         return []
     families: dict[int, list[str]] = {}
     for family, _, _, _, address in infos:

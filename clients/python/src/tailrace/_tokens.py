@@ -111,7 +111,7 @@ def _load_key(key: str | bytes | Mapping[str, Any]) -> tuple[Mapping[str, Any], 
         jwk = _parse_key(key) if isinstance(key, str | bytes) else key
         if "keys" not in jwk and "d" in jwk:
             return jwk, jwt.PyJWK({name: jwk[name] for name in ("kty", "crv", "x", "y", "d")}, "ES256")
-    except (ValueError, KeyError, TypeError, jwt.PyJWTError):
+    except ValueError, KeyError, TypeError, jwt.PyJWTError:
         raise _invalid("the key is empty, a path, PEM, or otherwise no ES256 key in JSON (JWK)", hint) from None
     raise _invalid("the key is a public key", hint)
 
@@ -120,10 +120,11 @@ def _parse_key(key: str | bytes) -> Any:
     """Undoes what editors, environment files and secret stores do: other encodings, quotes, escapes and base64."""
     text = key.decode(json.detect_encoding(key)) if isinstance(key, bytes) else key
     if "{" not in text:
-        data = base64.b64decode(text)
+        # b64decode would read past the padding, and take the "n" of an escaped line break for data.
+        data = base64.b64decode(re.sub(r"(?s)(=+).*", r"\1", text))
         text = data.decode(json.detect_encoding(data))
     text = text[text.index("{") : text.rindex("}") + 1]
-    if re.match(r'[^"]*\\"', text):
+    if re.prefixmatch(r'[^"]*\\"', text):
         text = re.sub(r'\\(["\\/])', r"\1", text)
     return json.loads(re.sub(r'("(?:\\.|[^"\\])*")|\\+[rnt]', r"\1", text))
 

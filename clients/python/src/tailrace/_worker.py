@@ -13,11 +13,12 @@ import secrets
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Any
 
 from ._errors import CloseReason, Json, LimitError, TailraceError, UnavailableError, close_reason_of
 from ._nodes import PATIENCE_S, Nodes
-from ._reader import Position, Record, datetime_of, fields_of
+from ._reader import Position, Record, fields_of
 from ._subscription import find_subscription
 
 _CALLS_MAX = 8
@@ -102,8 +103,9 @@ class _Lease:
         """Acknowledges what is done, and extends the rest if that is due."""
         left_s = self._renewed + self._lease_ms / 1000 - time.monotonic()
         try:
-            await asyncio.wait_for(self._keep(), max(left_s, _RENEW_MIN_S))
-        except asyncio.TimeoutError:
+            async with asyncio.timeout(max(left_s, _RENEW_MIN_S)):
+                await self._keep()
+        except TimeoutError:
             raise UnavailableError("Cannot extend the lease: no node has responded in time") from None
 
     async def _keep(self) -> None:
@@ -186,9 +188,9 @@ class Worker:
                 try:
                     await self._take_lease(failed_tries)
                     failed_tries = 0
-                except (UnavailableError, LimitError):
+                except UnavailableError, LimitError:
                     failed_tries = min(failed_tries + 1, 5)
-                    with contextlib.suppress(asyncio.TimeoutError):
+                    with contextlib.suppress(TimeoutError):
                         await asyncio.wait_for(self._stopping.wait(), 0.05 * 2**failed_tries * random.uniform(0.5, 1))
         except Exception as error:
             self._fail(error)
@@ -227,9 +229,9 @@ class Worker:
         await asyncio.wait([call])
         self._calls.discard(call)
         if call.cancelled() or getattr(call.exception(), "may_be_stored", False):
-            with contextlib.suppress(TailraceError, asyncio.TimeoutError):
-                undo = self._nodes.call("ConsumerService/ReleaseRecords", name, patience_s=_LEASE_PATIENCE_S)
-                await asyncio.wait_for(undo, _UNDO_MAX_S if call.cancelled() else _FAILED_UNDO_MAX_S)
+            with contextlib.suppress(TailraceError, TimeoutError):
+                async with asyncio.timeout(_UNDO_MAX_S if call.cancelled() else _FAILED_UNDO_MAX_S):
+                    await self._nodes.call("ConsumerService/ReleaseRecords", name, patience_s=_LEASE_PATIENCE_S)
         return {} if call.cancelled() else call.result()
 
     async def _process(self, lease: _Lease, is_alone: bool) -> None:
@@ -314,7 +316,7 @@ async def _call(function: Callable[..., object], *arguments: Any) -> None:
 def _record_of(response: Json, received: Json) -> LeasedRecord:
     offset, record = int(received.get("offset", 0)), received.get("record", {})
     # A close has no append time.
-    append_time = datetime_of(received["appendTime"]) if "appendTime" in received else None
+    append_time = datetime.fromisoformat(received["appendTime"]) if "appendTime" in received else None
     return LeasedRecord(
         offset=offset,
         position=Position(offset + 1, int(response["streamId"])),

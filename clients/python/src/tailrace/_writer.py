@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import inspect
 import math
-import sys
 import time
 from types import FrameType, TracebackType
 
@@ -71,7 +70,7 @@ class Writer:
         self._buffer_bytes += len(record)
         self._has_work.set()
 
-    async def __aenter__(self) -> "Writer":
+    async def __aenter__(self) -> Writer:
         if self._block or self._closing:
             raise RuntimeError(f'Cannot enter the writer of stream "{self._name}" twice. Call writer() again')
         self._may_cancel = not _is_in_generator(inspect.currentframe())
@@ -79,7 +78,7 @@ class Writer:
         if self._error and self.close_reason != "stopped":
             raise self._error
         self._block = asyncio.current_task()
-        if sys.version_info >= (3, 11) and self._block:
+        if self._block:
             self._earlier_cancels = self._block.cancelling()
         if self._error:
             asyncio.get_running_loop().call_soon(self._cancel_block)
@@ -90,7 +89,7 @@ class Writer:
     ) -> bool:
         block, self._block = self._block, None
         is_own = self._has_cancelled and isinstance(error, asyncio.CancelledError)
-        if sys.version_info >= (3, 11) and self._has_cancelled and block:
+        if self._has_cancelled and block:
             is_own &= block.uncancel() <= self._earlier_cancels
         has_failed = error is not None and error is not self._error and not is_own
         self._closing = "failed" if error else "done"

@@ -24,7 +24,7 @@ _STALL_S = 2
 class Holding:
     """The bytes that one request holds."""
 
-    def __init__(self, user: str, make_room: Callable[["Holding"], None]) -> None:
+    def __init__(self, user: str, make_room: Callable[[Holding], None]) -> None:
         self.user, self.size = user, 0
         self.evict: Callable[[], bool] | None = None
         """Set while the request's body arrives."""
@@ -95,8 +95,9 @@ class Admission:
         """Correctness never depends on the lock: each append has its condition."""
         lock = self._locks.setdefault(chat, asyncio.Lock())
         try:
-            await asyncio.wait_for(lock.acquire(), _WAIT_MAX_S)
-        except asyncio.TimeoutError as cause:
+            async with asyncio.timeout(_WAIT_MAX_S):
+                await lock.acquire()
+        except TimeoutError as cause:
             raise ChatError("unavailable") from cause
         try:
             yield

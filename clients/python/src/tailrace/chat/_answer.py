@@ -99,7 +99,7 @@ class AnswerWriter(Writer):
             await self.write(data)
 
 
-async def _normalized(chunks: AsyncIterable[Any], continues: str | None, answer_id: str) -> AsyncGenerator[Json, None]:
+async def _normalized(chunks: AsyncIterable[Any], continues: str | None, answer_id: str) -> AsyncGenerator[Json]:
     """Gives the message one id from its first chunk on. Otherwise each replay would add a message."""
     message_id = None
     open_parts: set[tuple[str, object]] = set()

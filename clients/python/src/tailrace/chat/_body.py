@@ -44,7 +44,7 @@ async def read_json(chunks: AsyncIterable[bytes], holding: Holding, chat_max_byt
         size, text = reading.result(), data.decode("latin-1")
         data.clear()
         body = json.loads(text, parse_constant=_reject)
-    except (ValueError, ClientDisconnect):
+    except ValueError, ClientDisconnect:
         raise BadRequestError(_MALFORMED) from None
     finally:
         reading.cancel()
@@ -55,7 +55,7 @@ async def read_json(chunks: AsyncIterable[bytes], holding: Holding, chat_max_byt
     return body, size
 
 
-async def _read(chunks: AsyncIterable[bytes], data: bytearray, scan: "_Scan", hold: Holding, max_bytes: int) -> int:
+async def _read(chunks: AsyncIterable[bytes], data: bytearray, scan: _Scan, hold: Holding, max_bytes: int) -> int:
     decoder, size = codecs.getincrementaldecoder("utf-8-sig")(), 0
     async for chunk in chunks:
         size += len(chunk)

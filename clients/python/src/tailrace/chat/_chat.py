@@ -12,8 +12,8 @@ import logging
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass, field
-from datetime import datetime, timezone
-from typing import NamedTuple, TypeVar
+from datetime import UTC, datetime
+from typing import NamedTuple
 
 from .._appends import records_of
 from .._client import Client, Stream, settings_of
@@ -31,7 +31,6 @@ from ._state import State
 from ._stored_json import loads
 from ._values import dumps, join, present
 
-Result = TypeVar("Result")
 logger = logging.getLogger("tailrace.chat")
 
 _NAME_MAX_BYTES = 255
@@ -95,7 +94,7 @@ class Chat:
         # A chat that a store lacks may be in the cluster.
         return self.backend.store is None and has_seen(State())
 
-    async def change(
+    async def change[Result](
         self, decide: Callable[[State], Awaitable[Result | None]], guess: Callable[[], bool] = lambda: False
     ) -> Result:
         """Calls `decide` with the current state, and again while it returns None.
@@ -152,7 +151,7 @@ class Chat:
                     compact.add(chunk)
                 await pace.step()
             close_reason = reader.close_reason
-        except (StreamNotFoundError, PositionError):
+        except StreamNotFoundError, PositionError:
             close_reason = "abandoned"
         # Without a message, nothing would mark the end between two questions.
         if not compact.chunks and close_reason != "done" and not state.turns[-1].continues and state.moves_answers:
@@ -223,8 +222,8 @@ class Chat:
                 await live.create(idle_ttl=ttl_s, writer_timeout=0)
             await live.append("0")
 
-        async with logged(f"wake the tabs by {live.name}"):
-            await asyncio.wait_for(append(), _WAKE_MAX_S)
+        async with logged(f"wake the tabs by {live.name}"), asyncio.timeout(_WAKE_MAX_S):
+            await append()
 
     def _count(self, size: int) -> None:
         # The last answer and lost pieces may exceed the limit. Anything more was appended by another writer.
@@ -262,7 +261,7 @@ class Chat:
             # An empty piece has the creation time, so that the seed's row can have the time of the last turn.
             piece = self.entry("piece", state.turns[-1].answer_id, state.title) | {"id": "", "text": ""}
             await self.log.records.append(None, dumps(piece), state.title, created)
-            created = datetime.fromtimestamp(time_ms / 1000, timezone.utc)
+            created = datetime.fromtimestamp(time_ms / 1000, UTC)
         if not await self.log.append(seed, self._check_room, created):
             return True
         # A deletion begins with the stream. If one has run meanwhile, the append has brought the chat back.

@@ -58,7 +58,7 @@ async def handle_chat(
     if request.method != "POST":
         return PlainTextResponse("Use POST", 405, {"allow": "POST"})
     # A form of another site can send the user's cookies, but not this content type.
-    if not re.match(r"application/json\b", request.headers.get("content-type", ""), re.IGNORECASE):
+    if not re.prefixmatch(r"application/json\b", request.headers.get("content-type", ""), re.IGNORECASE):
         return PlainTextResponse("The content type must be application/json", 415)
     response: asyncio.Future[Response] = asyncio.get_running_loop().create_future()
     # The server may cancel this task when the page disconnects.
@@ -69,7 +69,7 @@ async def handle_chat(
 
 
 async def _serve(
-    request: Request, chats: Chats, prefix: str, answer: Answer, trust_parts: bool, response: "asyncio.Future[Response]"
+    request: Request, chats: Chats, prefix: str, answer: Answer, trust_parts: bool, response: asyncio.Future[Response]
 ) -> ChatError | None:
     """Sets the response, and may work on after that. Returns the failure of that work."""
     backend = chats._backend

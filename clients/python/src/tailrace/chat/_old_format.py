@@ -19,7 +19,7 @@ class OldChat:
     def has_history(self) -> bool:
         return bool(self._stored)
 
-    def copy(self) -> "OldChat":
+    def copy(self) -> OldChat:
         other = OldChat(self._trimmed)
         other._stored, other._continued = list(self._stored), self._continued
         return other

@@ -51,15 +51,15 @@ def _check_file(part: Json, trusts_parts: bool) -> None:
     start = part["url"][:_URL_CHECKED_LENGTH] if isinstance(part.get("url"), str) else ""
     has_reference = part.get("providerReference") is not None
     if trusts_parts:
-        if not (has_reference or _ANY_URL.match(start)):
+        if not (has_reference or _ANY_URL.prefixmatch(start)):
             raise BadRequestError("A file part needs an absolute url, or a providerReference")
-    elif has_reference or not (_DATA_URL.match(start) or _is_web_url(start)):
+    elif has_reference or not (_DATA_URL.prefixmatch(start) or _is_web_url(start)):
         raise BadRequestError(f"A file part needs a data: or web url, and can't name a provider's file. {_HINT}")
 
 
 def _is_web_url(url: str) -> bool:
     """Accepts only what JavaScript can parse, because a backend in TypeScript may continue the chat."""
-    match = _WEB_URL.match(url)
+    match = _WEB_URL.prefixmatch(url)
     if match is None or int(match[2] or 0) > 0xFFFF:
         return False
     host = match[1].lower()

@@ -8,8 +8,8 @@ import contextlib
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from dataclasses import dataclass
-from datetime import datetime, timezone
-from typing import NamedTuple, Protocol, TypeVar
+from datetime import datetime
+from typing import NamedTuple, Protocol
 
 from .._client import Stream, settings_of
 from .._errors import ConflictError, InvalidRequestError, Json, PositionError, StreamExistsError, StreamNotFoundError
@@ -24,7 +24,6 @@ NO_TURN_PATTERN = (
     r'^\{(?:\s*"\w+":\s*(?:"(?:[^"\\]|\\.)*"|0|\[\{"id":\s*"reload"[^\]]*\]\}\]),)*\s*"type":\s*"(?:title|piece)"'
 )
 """Matches the start of a rename or a piece. It skips only the header and the fields for old pages, never a message."""
-Result = TypeVar("Result")
 
 
 class ChatKey(NamedTuple):
@@ -118,7 +117,7 @@ class RecordsInStream:
             # With the stream's id, a late append can't revive a deleted chat.
             offset, stream_id = (offset_after(after), int(after.split("@")[1])) if after else await self._create()
             return f"{await self._stream.append(text, expected_offset=offset, stream_id=stream_id)}@{stream_id}"
-        except (ConflictError, StreamNotFoundError):
+        except ConflictError, StreamNotFoundError:
             return None
 
     async def _create(self) -> tuple[int, int]:
@@ -151,10 +150,9 @@ async def last_turn_ms(stream: Stream) -> int | None:
     with contextlib.suppress(StreamNotFoundError, PositionError):
         while batches := (await stream._nodes.call("LogService/Read", request | {"start": start})).get("batches"):
             text = base64.b64decode(batches[0]["records"][0].get("value", "")).decode()
-            if not re.match(NO_TURN_PATTERN, text):
-                whole, _, fraction = batches[0]["appendTime"].rstrip("Z").partition(".")
-                seconds = int(datetime.fromisoformat(whole).replace(tzinfo=timezone.utc).timestamp())
-                return seconds * 1000 + int(f"{fraction:0<3.3}")
+            if not re.prefixmatch(NO_TURN_PATTERN, text):
+                appended = datetime.fromisoformat(batches[0]["appendTime"])
+                return int(appended.replace(microsecond=0).timestamp()) * 1000 + appended.microsecond // 1000
             if isinstance(time_ms := loads(text).get("lastTurnMs"), int):
                 return time_ms
             if (offset := int(batches[0].get("startOffset", 0))) == 0:
@@ -163,7 +161,9 @@ async def last_turn_ms(stream: Stream) -> int | None:
     return None
 
 
-async def within_quota(create: Callable[[float], Awaitable[Result]], idle_ttl_s: float, factor: float = 1) -> Result:
+async def within_quota[Result](
+    create: Callable[[float], Awaitable[Result]], idle_ttl_s: float, factor: float = 1
+) -> Result:
     """Creates a stream with a lifetime. The factor, and then the default lifetime, give way to a quota's lifetime."""
     *preferred, last = dict.fromkeys([idle_ttl_s * factor, idle_ttl_s, *([0] * (idle_ttl_s == DEFAULT_IDLE_TTL_S))])
     for ttl_s in preferred:

@@ -13,7 +13,7 @@ from ._values import dumps, new_id, present, utf16_length, values_in
 
 _TAB_MAX_LENGTH = 64
 _ID_LIMIT = f"at most {ID_MAX_LENGTH} characters"
-_ABSENT: Any = object()
+_ABSENT = sentinel("_ABSENT")
 """The protocol tells an absent field from null."""
 
 

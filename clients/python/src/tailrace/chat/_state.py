@@ -48,7 +48,7 @@ class State:
         """The id of the last answer, if that is only in its own stream."""
         return self.turns[-1].answer_id if self.turns and self.turns[-1].close_reason is None else None
 
-    def after(self, entry: Json) -> "State":
+    def after(self, entry: Json) -> State:
         fold = Fold(self)
         fold.add(entry)
         return fold.state()

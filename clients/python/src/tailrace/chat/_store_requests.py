@@ -36,7 +36,7 @@ async def read_store(chat: Chat, body: Json) -> Json:
 
 def _problem_of_read(read: Any) -> str | None:
     after = read.get("after", "0@") if isinstance(read, dict) else None
-    if isinstance(after, str) and re.match(r"\d{1,9}@", after, re.ASCII):
+    if isinstance(after, str) and re.prefixmatch(r"\d{1,9}@", after, re.ASCII):
         return None
     return "readChat must be an object, and its after must be a record's position"
 

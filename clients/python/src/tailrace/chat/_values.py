@@ -42,7 +42,7 @@ def values_in(value: Any) -> int:
     """The number of values inside a value. An empty array or object counts as if it had one, as in the body's scan."""
     count, level = 0, [value]
     while containers := [one for one in level if type(one) is dict or type(one) is list]:
-        level = [child for one in containers for child in (one.values() if type(one) is dict else one)]
+        level = [*(one.values() if type(one) is dict else one) for one in containers]
         count += len(level) + len(containers) - sum(map(bool, containers))
     return count
 

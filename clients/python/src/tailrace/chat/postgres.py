@@ -9,7 +9,7 @@
 import asyncio
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from psycopg import AsyncCursor
@@ -22,7 +22,7 @@ from ._errors import ChatError
 from ._records import NO_TURN_PATTERN, ChatKey, ChatPage, ListedChat, NewRecord
 from ._values import dumps
 
-_EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MICROSECOND = timedelta(microseconds=1)
 _CALL_MAX_S = 35
 """A little longer than the wait for a lock."""

@@ -1,6 +1,6 @@
 module tailrace/conformance
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	connectrpc.com/conformance/cmd/connectconformance

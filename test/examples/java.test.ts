@@ -16,5 +16,5 @@ testExample({
   folder: "java",
   download,
   variables: { MAVEN_OPTS: `${quickStart} -Dmaven.repo.local=${download.path("repository")}` },
-  program: `java ${quickStart} -cp 'target/classes:target/lib/*' Main`,
+  program: `java ${quickStart} --enable-native-access=ALL-UNNAMED -cp 'target/classes:target/lib/*' Main`,
 });

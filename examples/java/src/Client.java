@@ -47,7 +47,7 @@ public final class Client implements AutoCloseable {
   /** Takes the URLs of the nodes, such as http://127.0.0.1:8400. A subset of the nodes is enough. */
   public Client(List<String> nodes) {
     this.nodes = nodes;
-    node = nodes.get(0);
+    node = nodes.getFirst();
   }
 
   @Override
@@ -60,7 +60,7 @@ public final class Client implements AutoCloseable {
    * producer makes sure that it is stored once.
    */
   public long append(String stream, Record record, Duration timeout) throws InterruptedException {
-    Producer.Builder producer = producers.computeIfAbsent(stream, name -> newProducer());
+    Producer.Builder producer = producers.computeIfAbsent(stream, _ -> newProducer());
     AppendRequest request =
         AppendRequest.newBuilder()
             .setStream(stream)

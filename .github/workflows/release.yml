@@ -37,6 +37,9 @@ jobs:
           node-version: 26
           package-manager-cache: false
       - uses: azure/setup-helm@v5
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
       - name: Check the version
         id: names
         run: |

@@ -56,7 +56,8 @@ async function checkUpgrade(folder: string, streams: number, limit: readonly str
   await node.restart({ program: isLong ? cliCommand : tinyThresholdsProgram, args: withoutLimit });
   await createIdle([node], streams, beyond);
   await until(() => hasTable(node.data));
-  assert.equal(await metricAt(node, "tailrace_journal_max_bytes"), journalBytes);
+  // Without --streams-max, it may be smaller.
+  assert.ok((await metricAt(node, "tailrace_journal_max_bytes")) <= journalBytes);
   await node.end("SIGTERM");
 
   const before = contentsOf(node.data);

@@ -200,7 +200,7 @@ export function seedsProblem(replicating: Replicating): string | undefined {
 /** Says that the catalogue's log is corrupt, and what to do. The node has loaded it before, so it stays ready. */
 export function catalogueCorruption({ driver }: Replicating): string | undefined {
   if (driver.options.folder.log(metaGroup)?.corruption === undefined) return undefined;
-  return "its catalogue is corrupt. If this persists, restart the node: it then copies the catalogue, or says how to go on";
+  return "its catalogue is corrupt. If this persists, restart the node: it then copies the catalogue. If it can't, its log or that of a starting node says how to go on";
 }
 
 /** Says that the catalogue is stopped, and what to do. Undefined unless it is. */

@@ -22,6 +22,8 @@ import type { Machine } from "./machine.ts";
 const cureMaxMs = 150_000;
 /** The manual says to check again before any step that may lose data. */
 const patienceMs = 6_000;
+/** If these restarts don't help, the operator follows the logs of the other nodes. */
+const restartsMax = 3;
 /** These describe the cluster's size, which is the operator's choice, or an outage that is over. */
 const accepted = /^There are (two|\d+) voters|^The cluster has \d+ of \d+ voters after|streams were unavailable for/;
 
@@ -42,6 +44,8 @@ export class Operator {
   readonly #scene: Scene;
   readonly #app: App;
   readonly #random: SimRandom;
+  /** How often the status has led to a restart since the cluster was last whole. */
+  #restarts = 0;
   #voters: readonly string[] = [];
   /** Whether the cluster had one node when it was last whole. */
   #wasAlone = false;
@@ -66,6 +70,7 @@ export class Operator {
       if (overview && findings.length === 0 && begun === ended) {
         this.#scene.salvage.demand();
         this.damaged.clear();
+        this.#restarts = 0;
         this.#wasAlone = cluster.members.size === 1;
         this.commands.nextStep = "";
         for (const machine of cluster.machines) machine.advice = "";
@@ -194,7 +199,8 @@ export class Operator {
       if (await this.#follow(machine.rejection.todo, machine, hasLeader)) return true;
     }
     const [, toRestart] = advice(/^Node (\w+) is degraded.*If this persists, restart the node/) ?? [];
-    if (toRestart && quietMs > 2 * patienceMs) {
+    if (toRestart && quietMs > 2 * patienceMs && this.#restarts < restartsMax) {
+      this.#restarts += 1;
       world.tell(`${toRestart} is restarted`);
       await cluster.machineOf(toRestart).stop();
       return true;

@@ -5,6 +5,7 @@
  *     npm run test:system    the system tier
  *     npm run test:long      the long tier
  *     … -- PATH…             instead, the files at these paths, whatever their tier
+ *     … -- --part 2/6        only the second of six parts of the files
  *     … -- --list            prints the files, and runs nothing
  */
 import { randomInt } from "node:crypto";
@@ -22,7 +23,7 @@ import { filesAt, tiers } from "./tiers.mjs";
 
 const { files, seed, isLong, isListing, hasStaticChecks } = await readArguments().catch((error) => {
   console.error(
-    `Cannot run the tests: ${error.message.split(". ")[0]}\nUsage: npm test -- [--system | --long] [--list] [PATH…]`,
+    `Cannot run the tests: ${error.message.split(". ")[0]}\nUsage: npm test -- [--system | --long] [--part K/N] [--list] [PATH…]`,
   );
   process.exit(2);
 });
@@ -39,18 +40,23 @@ else {
 }
 
 async function readArguments() {
-  const options = { system: { type: "boolean" }, long: { type: "boolean" }, list: { type: "boolean" } };
+  const flag = { type: "boolean" };
+  const options = { system: flag, long: flag, list: flag, part: { type: "string", default: "1/1" } };
   const { values, positionals: paths } = parseArgs({ options, allowPositionals: true });
   const tier = ["long", "system"].find((name) => values[name]) ?? "quick";
   // Only the long tier draws a seed, so that a push never fails because of an unrelated input.
   const seed = process.env.TAILRACE_TEST_SEED || String(tier === "long" ? randomInt(1, 1e9) : 1);
   if (!/^[1-9]\d{0,9}$/.test(seed)) throw new Error(`TAILRACE_TEST_SEED must be a positive integer, not "${seed}"`);
+  const [, part = 0, parts = 0] = /^(\d+)\/(\d+)$/.exec(values.part)?.map(Number) ?? [];
+  if (part < 1 || part > parts) throw new Error(`--part must look like 2/6, not "${values.part}"`);
+  const files = paths.length > 0 ? await filesAt(paths) : (await filesAt(["src", "test"])).filter(tiers[tier]);
   return {
     seed,
-    files: paths.length > 0 ? await filesAt(paths) : (await filesAt(["src", "test"])).filter(tiers[tier]),
+    // Neighbours take similar times, so they go to different parts.
+    files: files.filter((_, at) => at % parts === part - 1),
     isLong: tier === "long",
     isListing: values.list === true,
-    hasStaticChecks: tier === "quick" && paths.length === 0,
+    hasStaticChecks: tier === "quick" && paths.length === 0 && part === 1,
   };
 }
 

@@ -15,7 +15,14 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        script: ["test:long", "test:conformance"]
+        script:
+          - test:long -- --part 1/6
+          - test:long -- --part 2/6
+          - test:long -- --part 3/6
+          - test:long -- --part 4/6
+          - test:long -- --part 5/6
+          - test:long -- --part 6/6
+          - test:conformance
     steps:
       - uses: actions/checkout@v5
         with:

@@ -32,6 +32,21 @@ test("each file is quick, a system test or long, and has only known tags", () =>
   );
 });
 
+test("the nightly parts run each long file once", () => {
+  const parts = [...read(".github/workflows/long.yml").matchAll(/test:long -- --part (\S+)/g)];
+  const files = parts.flatMap(([, part = ""]) => listed("--long", "--part", part));
+  assert.deepEqual(files.sort(), listed("--long"));
+});
+
+test("a part that doesn't exist is rejected", () => {
+  for (const part of ["0/6", "7/6", "2"]) {
+    const args = ["scripts/test.mjs", "--list", "--part", part];
+    const { status, stderr } = spawnSync("node", args, { cwd: root, encoding: "utf8" });
+    assert.equal(status, 2);
+    assert.match(stderr, /--part must look like 2\/6/);
+  }
+});
+
 test("plain bun test runs the files of npm test", () => {
   write("bunfig.toml", read("bunfig.toml").replace(/^preload.*/m, ""));
   for (const file of all) write(file, `console.log("${file}");`);

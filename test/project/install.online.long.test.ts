@@ -8,6 +8,8 @@ import { ifChromium, startPages } from "../browser/support/pages.ts";
 import { ChatPage } from "../examples/support/chat-page.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { commandLinesOf, read, root, spansOf } from "../support/doc-pages.ts";
+import { appendByCurl, appendByGrpc, followByGrpcWeb } from "../support/first-job.ts";
+import type { PageShell } from "../support/page-shell.ts";
 import { Reader } from "../support/reader.ts";
 import { unless } from "../support/skip.ts";
 import { assertServes } from "./support/installed.ts";
@@ -78,6 +80,17 @@ for (const npm of ["11", "12"]) {
         shell.run(chatGuide, "cp ");
         await assertChatAnswers(reader);
       });
+
+      const newcomer = new Reader(temporaryFolder());
+      test(`the README's first job runs after npm install ${source}`, { ...ifChromium, ...options }, async () => {
+        const { shell } = newcomer;
+        run(shell.folder, `npm init -y && npm install ${source} @connectrpc/connect-web`);
+        useInstalledCommands(shell);
+        await using running = new AsyncDisposableStack();
+        running.adopt(await appendByCurl(newcomer), async (node) => void (await node.end("SIGTERM")));
+        await appendByGrpc(newcomer, "node");
+        await followByGrpcWeb(newcomer);
+      });
     }
 
     test("a Git dependency is built despite --omit=dev", options, () =>
@@ -143,10 +156,14 @@ for (const npm of ["11", "12"]) {
   });
 }
 
+function useInstalledCommands(shell: PageShell): void {
+  shell.env["PATH"] = `${shell.folder}/node_modules/.bin:${process.env["PATH"]}`;
+}
+
 /** Starts the cluster and the backend with the commands that are installed in the reader's folder, and asks a question. */
 async function assertChatAnswers(reader: Reader): Promise<void> {
   const { shell } = reader;
-  shell.env["PATH"] = `${shell.folder}/node_modules/.bin:${process.env["PATH"]}`;
+  useInstalledCommands(shell);
   shell.env["PORT"] = "0";
   delete shell.env["NODE_ENV"];
   await using running = new AsyncDisposableStack();

@@ -1,2 +1,2 @@
 /** Duplicates package.json, which the executable can't read. A test compares the two. */
-export const version = "0.4.0";
+export const version = "0.5.0";

@@ -5,6 +5,7 @@
 import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
+import { fillIdleTime } from "./idle-time.mjs";
 import { report, root, run } from "./run.mjs";
 import { hasTag, isDeterministic, isHeavy, jobsOf, mayRunAgain, measuresMemory } from "./tiers.mjs";
 
@@ -36,12 +37,13 @@ export async function runTestFiles(files, { isLong }) {
   const isolation = await findIsolation();
   const runOne = (job) => runJob(job, { reports, isLong, wrapper: hasTag(job[0], "online") ? [] : isolation });
   const results = [];
+  const record = async (job) => {
+    const result = await runOne(job);
+    printResult(result);
+    results.push(result);
+  };
   const runNext = async (queue) => {
-    while (queue.length > 0) {
-      const result = await runOne(queue.shift());
-      printResult(result);
-      results.push(result);
-    }
+    while (queue.length > 0) await record(queue.shift());
   };
   const jobs = isLong ? files.map((file) => [file]) : jobsOf(files);
   const solo = jobs.filter(([file]) => hasTag(file, "solo"));
@@ -49,8 +51,8 @@ export async function runTestFiles(files, { isLong }) {
   const light = jobs.filter((job) => !isHeavy(job[0]) && !solo.includes(job));
   const heavyLane = () => runNext(heavy).then(() => runNext(light));
   const lanes = [heavyLane(), runNext(light).then(heavyLane)];
-  // With more lanes on two slow cores, a cluster of six nodes gets too little CPU time to finish its elections.
-  if (!isLong) lanes.push(heavyLane(), runNext(light).then(heavyLane));
+  // With more fixed lanes on two slow cores, a cluster of six nodes gets too little CPU time to finish its elections.
+  if (!isLong) lanes.push(heavyLane(), runNext(light).then(heavyLane), fillIdleTime(light, record));
   await Promise.all(lanes);
   await runNext(solo);
 

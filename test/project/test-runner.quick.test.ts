@@ -139,3 +139,17 @@ test("a folder without test files is an error", { timeout }, () => {
   assert.equal(status, 1);
   assert.equal(lastLine, "0 passed, 1 failed");
 });
+
+test("idle cores get more files, but not those that a container may not use", { timeout }, () => {
+  const script = `
+    import { syncBuiltinESMExports } from "node:module";
+    import os from "node:os";
+    import { fillIdleTime } from "./scripts/idle-time.mjs";
+    for (const foreignCores of [1, 0]) {
+      os.cpus = () => Array(os.availableParallelism() + foreignCores).fill({ times: { idle: performance.now() } });
+      syncBuiltinESMExports();
+      await fillIdleTime([foreignCores], async (job) => console.log("ran beside", job, "foreign cores"));
+    }`;
+  const { stdout, stderr } = spawnSync("node", ["--input-type=module", "-e", script], { cwd: root, encoding: "utf8" });
+  assert.equal(stdout + stderr, "ran beside 0 foreign cores\n");
+});

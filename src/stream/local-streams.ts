@@ -38,6 +38,7 @@ import { LocalLogs, succeeds } from "./local-logs.ts";
 import { LocalStream, type StreamArchive } from "./local-stream.ts";
 import { type FirstStart, MetaLog, metaGroup, metaName } from "./meta-log.ts";
 import { Outages, type OutagesCluster } from "./outages.ts";
+import { PackingGate } from "./packing-gate.ts";
 import { ProducerShares } from "./producer-shares.ts";
 import { RecentBatches } from "./producers.ts";
 import { Quotas } from "./quotas/quotas.ts";
@@ -153,6 +154,7 @@ export class LocalStreams implements Streams<LocalStream> {
   readonly #context: StreamContext;
   readonly #residents: ResidentStreams;
   readonly #creations: Creations;
+  readonly #packingGate: PackingGate;
   readonly #retention: RetentionSchedule;
   readonly #expiry: Expiry;
   readonly #leaderChecks: LeaderChecks | undefined;
@@ -238,6 +240,14 @@ export class LocalStreams implements Streams<LocalStream> {
       named,
       thresholds,
       capacity: options.capacity,
+    });
+    this.#packingGate = new PackingGate({
+      streams: this,
+      streamsMax: limits.streamsMax,
+      formerStreamsMax: thresholds.formerStreamsMax,
+      clock,
+      useFeature: options.useFeature,
+      failed,
     });
     // rule retention-uses-agreed-time: otherwise a leader whose clock is ahead would delete records early
     const nowMicros = () => time.now()?.earliestMicros;
@@ -575,6 +585,7 @@ export class LocalStreams implements Streams<LocalStream> {
     this.#residents.stop();
     this.#retention.stop();
     this.#expiry.stop();
+    this.#packingGate.stop();
     this.outages.stop();
     this.#writers.stop();
     this.#renewals.stop();
@@ -583,6 +594,7 @@ export class LocalStreams implements Streams<LocalStream> {
 
   #allowDormancy(): void {
     const { logs } = this.#options;
+    this.#packingGate.check();
     // rule dormancy-follows-the-gate: an older node would wait for a leader of every group, and keep campaigning
     if (this.catalogue.uses("many_streams")) logs.allowDormancy?.();
     if (this.catalogue.uses("packed_streams"))

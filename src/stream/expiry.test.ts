@@ -28,6 +28,7 @@ class Leader {
   agreedAheadMicros: number | undefined = 0;
   /** Runs before each change is committed. */
   before: (change: MetaChange) => Promise<void> | void = () => {};
+  beforeWake: (id: number) => Promise<void> | void = () => {};
   leads = true;
   readonly down = new Set<string>();
   /** Whether the stream finds a leader when it is asked for one. */
@@ -64,7 +65,10 @@ class Leader {
       acceptsUptime: () => this.voters.length > 0,
       propose: append,
     };
-    const wake = async () => (this.hasCopies ? this.voters : Promise.reject(new NotLeaderError(id, null)));
+    const wake = async (woken: number) => {
+      await this.beforeWake(woken);
+      return this.hasCopies ? this.voters : Promise.reject(new NotLeaderError(id, null));
+    };
     const leaderChecks = nodes.length > 0 ? new LeaderChecks({ meta, wake, isClosedHere: () => false }) : undefined;
     this.#start = () => {
       const warn = (text: string) => this.warnings.push(text);
@@ -434,6 +438,22 @@ test("of many streams that fall due together, a limited number is under way, and
   release();
   await leader.clock.pass(2_000);
   assert.equal(leader.catalogue.size, 1);
+});
+
+test("the overdue streams of a node that is down don't delay those of another node, and expire when it returns", async () => {
+  const leader = new Leader({ expiresAt: startMicros + 3e6 }, ["up"]);
+  const lifetime = lifetimeOf({ ...builtInSettings, expiresAt: startMicros + 1 }, startMicros);
+  for (let at = 0; at < 10_500; at++) {
+    const creation = { name: `s${at}`, startOffset: 0, checkpoint: new Uint8Array(0) };
+    leader.commit({ kind: "created", creation, nodes: ["down"], ...(lifetime && { lifetime }) });
+  }
+  const returned = Promise.withResolvers<void>();
+  leader.beforeWake = (woken) => (woken === id ? undefined : returned.promise);
+  await leader.clock.pass(4_500);
+  assert.deepEqual([leader.exists, leader.catalogue.size], [false, 10_500]);
+  returned.resolve();
+  await leader.clock.pass(10_000);
+  assert.equal(leader.catalogue.size, 0);
 });
 
 test("renewals of many streams are recorded in parts, also when the clocks were ahead", async () => {

@@ -220,7 +220,8 @@ export class Expiry {
 
   #askForLeader(id: number, end: "idle" | "fixed"): void {
     const { leaderChecks, meta, outages, failed } = this.#options;
-    if (leaderChecks === undefined || this.#confirming.has(id)) return;
+    const confirming = this.#confirming.has(id) ? undefined : leaderChecks?.confirmQueued(id, end);
+    if (confirming === undefined) return;
     this.#confirming.add(id);
     const found = (voters: readonly string[]) => {
       const stream = meta.catalogue.peek(id);
@@ -238,8 +239,7 @@ export class Expiry {
       await meta.append({ kind: "renewed", ids: [id], nowMicros: 0 });
       if (meta.catalogue.peek(id)?.lifetime?.renewedMicros === 0) this.#unavailable.add(id);
     };
-    void leaderChecks
-      .confirmQueued(id, end)
+    void confirming
       .then(found, notFound)
       .catch(failed)
       .finally(() => this.#confirming.delete(id));

@@ -18,10 +18,18 @@ export interface LeaderChecksOptions {
 
 /** Each placement has its own limit, so that a node that is down doesn't delay the streams of the others. */
 const wakesPerPlacementMax = 16;
+/** For the same reason, one placement may take only a part of the expiries that are under way. */
+const queuedPerPlacementMax = 1_000;
+
+interface Queue {
+  readonly slots: Semaphore;
+  /** Includes the streams that have a slot. */
+  size: number;
+}
 
 export class LeaderChecks {
   readonly #options: LeaderChecksOptions;
-  readonly #slots = new Map<string, Semaphore>();
+  readonly #queues = new Map<string, Queue>();
 
   constructor(options: LeaderChecksOptions) {
     this.#options = options;
@@ -47,12 +55,20 @@ export class LeaderChecks {
     return [];
   }
 
-  /** Like `confirm`, for work in the background. */
-  async confirmQueued(id: number, end: "idle" | "fixed"): Promise<readonly string[]> {
+  /** Like `confirm`, for work in the background. Undefined if the queue of the stream's placement is full. */
+  confirmQueued(id: number, end: "idle" | "fixed"): Promise<readonly string[]> | undefined {
     const placement = this.#options.meta.catalogue.nodesOf(id).join();
-    const slots = this.#slots.get(placement) ?? new Semaphore(wakesPerPlacementMax);
-    this.#slots.set(placement, slots);
-    await slots.acquire();
-    return await this.confirm(id, end).finally(() => slots.release());
+    const queue = this.#queues.get(placement) ?? { slots: new Semaphore(wakesPerPlacementMax), size: 0 };
+    this.#queues.set(placement, queue);
+    return queue.size < queuedPerPlacementMax ? this.#confirmIn(queue, id, end) : undefined;
+  }
+
+  async #confirmIn(queue: Queue, id: number, end: "idle" | "fixed"): Promise<readonly string[]> {
+    queue.size += 1;
+    await queue.slots.acquire();
+    return await this.confirm(id, end).finally(() => {
+      queue.size -= 1;
+      queue.slots.release();
+    });
   }
 }

@@ -122,6 +122,16 @@ describe("Tail", () => {
     open.abort();
   });
 
+  test("starts at the first record of an awaited stream that begins above offset 0", async () => {
+    const open = tail({ streams: [{ stream: "copied", start: earliest, waitForStream: true }] });
+    await open.next(1);
+    await client.streams.createStream({ name: "copied", startOffset: 1000n });
+    assert.deepEqual(await open.next(1), ["0: at 1000 of 1000, caught up"]);
+    await append("copied", "first");
+    assert.deepEqual(await open.next(1), ["0: first"]);
+    open.abort();
+  });
+
   test("a silent stream gets heartbeats", async () => {
     await append("c", "one");
     const begin = performance.now();

@@ -59,9 +59,11 @@ class MissingStream implements TailStream {
     if (this.#request.ifMissing === "end") {
       await tail.send(this.end("deleted"));
     } else if (this.#exists()) {
-      // Start at offset 0, because all records of the new stream were appended after the tail began.
-      const request = { ...this.#request, start: { at: "offset", offset: 0 } } as const;
-      this.successor = (await findStream(tail, this.#number, request)) ?? this;
+      // All records of the new stream were appended after the tail began. A copy or a fork may begin above offset 0, which
+      // is a gap only for a reader that counts offsets.
+      const countsOffsets = this.#request.start.at === "offset" || this.#request.skipsGaps;
+      const start = countsOffsets ? ({ at: "offset", offset: 0 } as const) : ({ at: "earliest" } as const);
+      this.successor = (await findStream(tail, this.#number, { ...this.#request, start })) ?? this;
       if (this.successor !== this) this.#stopWatching();
       await tail.send(this.successor.heartbeat());
     } else if (api.clock.monotonicMs() - this.lastFrameMs >= query.heartbeatMs) {

@@ -899,8 +899,8 @@ export type TailStart = Message<"tailrace.v1.TailStart"> & {
   previousDigest?: Uint8Array | undefined;
 
   /**
-   * If the stream doesn't exist, wait for it, and then start at offset 0. Until then, heartbeats have the id 0.
-   * Ignored with `stream_id`. Older nodes ignore it too, and fail with NOT_FOUND.
+   * If the stream doesn't exist, wait for it, and then start at its first record, or at 0 if `start` is an offset.
+   * Until then, heartbeats have the id 0. Ignored with `stream_id`. Older nodes ignore it too, and fail with NOT_FOUND.
    *
    * @generated from field: bool wait_for_stream = 6;
    */

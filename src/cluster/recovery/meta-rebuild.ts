@@ -131,7 +131,8 @@ export function checkSameCluster(
   notes: readonly Uint8Array[],
   found: { readonly clusterId: string; readonly voters: readonly ReplicaId[] },
 ): void {
-  const known = notes.flatMap((note) => decodeVoters(note).map(nameOf));
+  // Packed logs share their notes.
+  const known = [...new Set(notes)].flatMap((note) => decodeVoters(note).map(nameOf));
   const disks = new Set(found.voters.map(diskIdOf));
   if (known.some((replica) => disks.has(diskIdOf(replica)))) return;
   throw new DataFolderError(

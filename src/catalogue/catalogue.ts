@@ -68,7 +68,7 @@ export interface CatalogueView
       | "has"
       | "isRestoring"
       | "paging"
-      | "pageCounts"
+      | "pagesWritten"
       | "size"
       | "memoryBytes"
       | "stream"
@@ -105,7 +105,7 @@ export class Catalogue {
   /** Set until a checkpoint is merged into the entries. `parts` have arrived since the last `commit`. */
   #restoring: { readonly index: number; parts: Part[] } | undefined;
   /** Since the node's start. */
-  readonly pageCounts = { written: 0, loaded: 0 };
+  pagesWritten = 0;
 
   /** @param end The index after the checkpoint. */
   constructor(stored: StoredCatalogue, end: number) {
@@ -253,7 +253,6 @@ export class Catalogue {
     if (this.#restoring?.index !== start.checkpointIndex) return;
     const toId = (id = noEnd) => (id < start.checkpointIndex ? id : noEnd);
     this.#restoring.parts.push({ index, startId: toId(start.id), endId: toId(end?.id), isLast: !end, ...contents() });
-    this.pageCounts.loaded += 1;
   }
 
   /** Adds a change that is not committed yet. */

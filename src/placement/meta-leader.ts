@@ -317,7 +317,7 @@ export class MetaLeader {
 }
 
 function isDue(check: Check, last: Check | undefined): boolean {
-  if (last === undefined || check.catalogue !== last.catalogue || check.cluster !== last.cluster) return true;
+  if (last === undefined || check.cluster !== last.cluster) return true;
   const { size } = check.catalogue;
   const pausedMs = check.atMs - last.atMs;
   const hasNewFactor = check.factorsVersion !== last.factorsVersion;

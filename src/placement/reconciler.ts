@@ -14,7 +14,6 @@ import type { Logger } from "pino";
 import { isBug } from "../base/assert.ts";
 import { every } from "../base/every.ts";
 import { SummarizedLog } from "../base/summarized-log.ts";
-import type { CatalogueView } from "../catalogue/catalogue.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 import { DiskError } from "../model/disk-errors.ts";
 import { TailraceError } from "../model/errors.ts";
@@ -80,8 +79,8 @@ export class Reconciler {
   readonly #metaLeader: MetaLeader;
   /** The groups that the next round visits. */
   readonly #unchecked: Set<number>;
-  /** The placements with which the other groups were compared. */
-  #compared: { readonly catalogue: CatalogueView; readonly movesVersion: number } | undefined;
+  /** The version of the placements with which the other groups were compared. */
+  #movesVersion: number | undefined;
   /** Groups with a step under way. */
   readonly #busy = new Set<number>();
   /** Groups whose next step waits because `stepsMax` are under way, oldest first. */
@@ -171,10 +170,9 @@ export class Reconciler {
 
   #noticeMoves(): void {
     const { driver, streams } = this.#options;
-    const { catalogue } = streams;
-    const { movesVersion } = catalogue.placement;
-    if (catalogue === this.#compared?.catalogue && movesVersion === this.#compared.movesVersion) return;
-    this.#compared = { catalogue, movesVersion };
+    const { movesVersion } = streams.catalogue.placement;
+    if (movesVersion === this.#movesVersion) return;
+    this.#movesVersion = movesVersion;
     // rule visit-after-move: an idle group would stay on its old nodes until its next append
     for (const { group } of driver.core.groups()) this.#unchecked.add(group);
   }

@@ -101,7 +101,6 @@ export class ReplicationFactors {
 
   /** Polls the streams that are due. */
   poll(catalogue: CatalogueView): void {
-    if (catalogue !== this.#catalogue) this.forget();
     const hasChanged = catalogue.placement.marksVersion !== this.#marksVersion;
     if (this.#catalogue === undefined || (hasChanged && this.#options.clock.monotonicMs() >= this.#readAtMs))
       this.#readMarks(catalogue);

@@ -251,7 +251,7 @@ export class MetaLog {
       const page = this.catalogue.nextPage(this.#pageMaxBytes);
       if (page === undefined) break;
       await this.#append({ kind: "page", ...page });
-      this.catalogue.pageCounts.written += 1;
+      this.catalogue.pagesWritten += 1;
     }
     this.#isWritingPages = false;
   }

@@ -82,9 +82,9 @@ async function assertServes(data: string): Promise<void> {
 test("a start between two pages loads the previous checkpoint, and appends the other pages", async () => {
   await using opened = await openMeta(copied(interrupted));
   const { catalogue } = opened.meta;
-  assert.deepEqual([catalogue.size, catalogue.pageCounts], [4, { written: 0, loaded: 0 }]);
+  assert.deepEqual([catalogue.size, catalogue.pagesWritten], [4, 0]);
   await complete(opened.meta);
-  await until(() => catalogue.pageCounts.written === 6);
+  await until(() => catalogue.pagesWritten === 6);
 });
 
 test("a cluster node begins at its recorded commit index", async () => {

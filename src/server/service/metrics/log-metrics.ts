@@ -20,7 +20,7 @@ export interface LogSources {
       readonly size: number;
       readonly counts: { readonly opened: number; readonly dropped: number };
     };
-    readonly catalogue: { readonly pageCounts: { readonly written: number } };
+    readonly catalogue: { readonly pagesWritten: number };
   };
   readonly limits: Pick<Limits, "storedMaxBytes" | "appendQueueMaxBytes">;
   readonly capacity: Pick<StreamCapacity, "limit">;
@@ -106,7 +106,7 @@ export function registerLogMetrics(registry: Registry, sources: LogSources): voi
   counter(
     "tailrace_catalogue_pages_total",
     "Pages of the catalogue that this node has written as its leader",
-    () => catalogue.pageCounts.written,
+    () => catalogue.pagesWritten,
   );
   gauge(
     "tailrace_streams_max",

@@ -172,3 +172,59 @@ test("a long queue counts as moving until it has tried every group, then slows d
   await clock.pass(5_000);
   assert.deepEqual([awake.size, queue.progressAtMs, seen.visits], [1, progressAtMs, 10_000]);
 });
+
+/** A queue with one group that has work. A wake leaves the group awake, unless it fails. */
+function queueOfOne() {
+  const clock = new ManualClock();
+  const state = { hasWork: true, wakeFails: false, isAwake: false, wakes: 0 };
+  const folder = { noSpace: false };
+  const driver = {
+    options: { clock, folder, settings: { lingeringMaxGroups: 200 } },
+    core: { groupCount: 0, group: () => (state.isAwake ? {} : undefined) },
+    group: () => undefined,
+    peek: () => undefined,
+  };
+  const wake = async () => {
+    state.wakes += 1;
+    await new Promise<void>((resolve) => clock.after(50, resolve));
+    if (state.wakeFails) throw new Error("no leader");
+    state.isAwake = true;
+  };
+  const queue = new WakeQueue({ driver: driver as never, hasWork: () => state.hasWork, canWake: () => true, wake });
+  queue.add(group);
+  return { queue, clock, state, folder };
+}
+
+test("a group stays queued while its wakes fail, and leaves when its work is done", async () => {
+  const { queue, clock, state } = queueOfOne();
+  state.wakeFails = true;
+  await clock.pass(1_000);
+  assert.deepEqual([[...queue], state.wakes > 1], [[group], true]);
+  state.wakeFails = false;
+  await clock.pass(1_000);
+  assert.deepEqual([[...queue], state.isAwake], [[group], true]);
+  state.hasWork = false;
+  await clock.pass(1_000);
+  assert.deepEqual([...queue], []);
+});
+
+test("a group with work left is woken again if it falls asleep, or after 30 s", async () => {
+  const { queue, clock, state } = queueOfOne();
+  await clock.pass(1_000);
+  assert.equal(state.wakes, 1);
+  state.isAwake = false;
+  await clock.pass(29_000);
+  assert.equal(state.wakes, 2);
+  await clock.pass(2_000);
+  assert.deepEqual([[...queue], state.wakes], [[group], 3]);
+});
+
+test("a group waits in the queue while the disk is full", async () => {
+  const { queue, clock, state, folder } = queueOfOne();
+  folder.noSpace = true;
+  await clock.pass(5_000);
+  assert.deepEqual([[...queue], state.wakes], [[group], 0]);
+  folder.noSpace = false;
+  await clock.pass(1_000);
+  assert.equal(state.wakes, 1);
+});

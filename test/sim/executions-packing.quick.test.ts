@@ -272,6 +272,34 @@ describe("the table", () => {
     assert.deepEqual(await labels((await afterPowerCut(machine)).log), ["a", "b"]);
   });
 
+  const noSpaceAt: Record<string, Match> = {
+    "its write": ({ name, path }) => name === "write" && path.includes("/journal/packed."),
+    "its sync": tableSyncs,
+    "the sync of its folder": calls("sync folder", `${dataFolder}/journal`),
+    "its frame": ({ name, path }) => name === "write" && /\/journal\/\d+$/.test(path),
+  };
+  execution(
+    "stays the only one if the next finds no space, and is replaced once there is space",
+    async (machine, step) => {
+      const { folder, log, disk } = await withPackedLog(machine);
+      const inForce = tablePath(machine);
+      await append(log, "b", large);
+      await machine.pass(2000);
+      const freeSpace = disk.reject(noSpaceAt[step] ?? assert.fail());
+      folder.allowPacking(() => false);
+      folder.allowPacking(() => true);
+      await machine.pass(500);
+      assert.ok(disk.calls.some(({ state }) => state === "failed"));
+      assert.deepEqual(pathsBelow(machine, "journal/packed."), [inForce]);
+      freeSpace();
+      await machine.pass(2000);
+      await pack(machine, folder);
+      assert.notEqual(tablePath(machine), inForce);
+      assert.deepEqual(await labels((await afterPowerCut(machine)).log), ["a", "b"]);
+    },
+    { settings, variants: Object.keys(noSpaceAt) },
+  );
+
   packed("stops a start if it is corrupt, and counts as a corrupt journal", async (machine) => {
     await (await withPackedLog(machine)).log.save({ vote });
     machine.kill();

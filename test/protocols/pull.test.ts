@@ -128,6 +128,26 @@ test("an extension sets the end of a lease, after which the records go to anothe
   assert.deepEqual([await calls.acknowledge(lease), (await calls.extend(lease)).lostOffsets], [[0n], [0n]]);
 });
 
+test(
+  "a lease and its extension last as long as requested, or else for the subscription's timeout",
+  options,
+  async () => {
+    const timeoutMs = 900_000;
+    await calls.set({ ...inOrder, timeoutMs });
+    for (const stream of ["a", "b", "c"]) await calls.append(stream, "1");
+    const [plain, byDefault, asRequested] = [await calls.next(), await calls.next(), await calls.next()];
+    const extensions = [await calls.extend(byDefault), await calls.extend(asRequested, hourMs)];
+    assert.deepEqual(
+      [plain, ...extensions].map(({ leaseMs }) => leaseMs),
+      [timeoutMs, timeoutMs, hourMs],
+    );
+    await assertNothing();
+    await calls.extend(plain, 1_000);
+    const again = await calls.next();
+    assert.deepEqual([again.streamId, valuesOf(again)], [plain.streamId, ["1 2"]]);
+  },
+);
+
 test("in order, a late acknowledgement can't overtake a shorter lease that has followed", options, async () => {
   await calls.append("a", "1", "2");
   await calls.set(inOrder);

@@ -262,6 +262,22 @@ test("a stream stops instead of mixing histories or shifting offsets, and the ot
   await assert.rejects(target.append("stop/fine", "d"), { reason: "FENCED" });
 });
 
+test("a released copy counts as complete only while it has all that its source has", options, async () => {
+  const names = ["appended", "closed", "same", "saved"].map((name) => `released/${name}`);
+  for (const name of names) await source.append(name, "a", "b");
+  await copyOk("released/*", "--release");
+  await source.append("released/appended", "c");
+  await source.client().streams.closeStream({ name: "released/closed" });
+  await source.client().streams.setSnapshot({ name: "released/saved", offset: 1n, value: utf8("state") });
+
+  const { code, stderr } = await copy("released/*", "--release");
+
+  const stopped = names.filter((name) =>
+    stderr.includes(`"${name}": the target has records, and is not a fenced copy`),
+  );
+  assert.deepEqual([code, stopped], [1, ["released/appended", "released/closed", "released/saved"]]);
+});
+
 test("a restored source continues a copy only if it has lost none of its records", options, async () => {
   for (const name of ["lost/behind", "lost/level"]) await source.append(name, "a");
   const settings = { retentionBytes: 1n << 20n, expiresAt: { seconds: BigInt(Math.ceil(Date.now() / 1_000) + 9_999) } };

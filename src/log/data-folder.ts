@@ -338,8 +338,8 @@ class OpenFolder implements RepairableFolder, JournalHost {
     assert(group.note.length <= noteMaxBytes, `the note of group ${group.group} is too long`);
     const groupState = newGroupState(group.startOffset, group.note, group.vote);
     const state = logStateOf(group.group, firstLogNumber, groupState, new UnflushedBatches(0));
+    this.checkRoom(1, group.note);
     if (this.#packing.isAllowed) state.listing = "new";
-    else this.#checkSnapshotLimit(recordBytes(stateBytes(groupState)));
     const log = this.#logs.add(state, []);
     const payload = checkpointPayload(0, new Uint8Array(digestBytes), group.checkpointState);
     // rule folder-comes-with-flush: creating a stream costs a single journal sync. The first flush creates its folder
@@ -351,6 +351,19 @@ class OpenFolder implements RepairableFolder, JournalHost {
         throw error;
       });
     return { log, made };
+  }
+
+  /** Without packing, the snapshot limits the number of groups. */
+  checkRoom(count: number, note: Uint8Array): void {
+    if (this.#packing.isAllowed) return;
+    const bytes = recordBytes(stateBytes({ note, openTruncation: undefined }));
+    const value = this.#logs.roomBytes;
+    const actual = this.#logs.usedBytes + count * bytes;
+    if (actual <= value) return;
+    this.#rejectedStateBytes = bytes;
+    const limit = { name: "journal_snapshot_max_bytes", value, actual };
+    const hint = "Delete streams, or raise the node's journal_file_bytes";
+    throw limitExceeded("Cannot create another stream", limit, hint, { fate: "nothing_written" });
   }
 
   async remove(group: number, { mayWait = false } = {}): Promise<void> {
@@ -520,20 +533,6 @@ class OpenFolder implements RepairableFolder, JournalHost {
 
   #existing(group: number): JournaledLog {
     return present(this.#logs.get(group), `group ${group} does not exist`);
-  }
-
-  /** Without packing, the snapshot limits the number of groups. */
-  #checkSnapshotLimit(bytes: number): void {
-    const value = this.#logs.roomBytes;
-    const actual = this.#logs.usedBytes + bytes;
-    if (actual <= value) return;
-    this.#rejectedStateBytes = bytes;
-    const limit = { name: "journal_snapshot_max_bytes", value, actual };
-    throw limitExceeded(
-      "Cannot create another stream",
-      limit,
-      "Delete streams, or raise the node's journal_file_bytes",
-    );
   }
 
   /** Records the deletion of a group, and drops the group from memory before any other code runs. */

@@ -20,7 +20,7 @@ import type { OpenOptions, RaftDriver } from "./raft-driver.ts";
 import { Replica, type ReplicaOptions, type SharedLimits } from "./replica.ts";
 import { isCorruption } from "./replica-errors.ts";
 import type { ReplicaGroup } from "./replica-group.ts";
-import type { NewLog, NewStream, OpenedStream, Replicas, StreamOwner } from "./replicas.ts";
+import type { NewLog, NewStream, OpenedStream, Replicas, StreamCounts, StreamOwner } from "./replicas.ts";
 import { resumeLog } from "./sole-voter.ts";
 import type { FailedRepair, GroupMachine, GroupState } from "./types.ts";
 
@@ -209,6 +209,11 @@ export class ClusterReplicas implements Replicas {
       return member === undefined ? [] : [{ ...replicaOf(member), generation: 0 }];
     });
     return { creation: creationOf(state, startOffset, voters), nodes };
+  }
+
+  /** Also if the stream is placed elsewhere: placements are balanced, so the other journals are about as full. */
+  checkRoom({ creation }: NewStream, { pending }: StreamCounts): void {
+    this.#options.folder.checkRoom(pending + 1, encodeVoters(firstVotersOf(creation)));
   }
 
   holds({ id, nodes, creation }: Pick<StoredStream, "id" | "nodes" | "creation">): boolean {

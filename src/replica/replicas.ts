@@ -24,6 +24,14 @@ export interface NewStream {
   readonly nodes: readonly string[];
 }
 
+/** The other streams, when one is created. */
+export interface StreamCounts {
+  /** Streams in the catalogue, without `_meta`. */
+  readonly existing: number;
+  /** Streams that are placed, but not in the catalogue yet. */
+  readonly pending: number;
+}
+
 /** The owner of the streams' objects. A replica has objects only while its stream has. */
 export interface StreamOwner {
   /** Whether the catalogue has the stream, and the stream has no objects. */
@@ -69,6 +77,11 @@ export interface Replicas {
    * @param writerAt The node that the stream's writer calls.
    */
   describeNew(state: GroupState, startOffset: number, pending?: readonly NewStream[], writerAt?: string): NewStream;
+  /**
+   * Checks that the journal has room for the log of a new stream.
+   * @throws {TailraceError} `limit`
+   */
+  checkRoom(stream: NewStream, counts: StreamCounts): void;
   /** Whether this node should hold the stream's log. False for a missing log while the catalogue may be outdated. */
   holds(stream: Pick<StoredStream, "id" | "nodes" | "creation">): boolean;
   /**

@@ -28,7 +28,7 @@ import { ControlProposal } from "./control-proposal.ts";
 import { moveBase } from "./move-base.ts";
 import { Replica, type SharedLimits, sharedLimits } from "./replica.ts";
 import { NotLeaderError } from "./replica-errors.ts";
-import type { NewLog, NewStream, Replicas } from "./replicas.ts";
+import type { NewLog, NewStream, Replicas, StreamCounts } from "./replicas.ts";
 import type { Consensus, GroupMachine, GroupState, Leadership, ReplicaMachine } from "./types.ts";
 
 export class StandaloneReplicas implements Replicas {
@@ -88,6 +88,12 @@ export class StandaloneReplicas implements Replicas {
   describeNew(state: GroupState, startOffset: number): NewStream {
     const voters = [{ diskId: this.#folder.diskId, generation: 0 }];
     return { creation: creationOf(state, startOffset, voters), nodes: [] };
+  }
+
+  /** A stream gets its log only with its first use, so those without one need room too. */
+  checkRoom({ creation }: NewStream, { existing, pending }: StreamCounts): void {
+    const withoutLog = Math.max(existing + 1 - this.#folder.groupCount, 0);
+    this.#folder.checkRoom(withoutLog + pending + 1, encodeVoters(createdStateOf(creation).voters));
   }
 
   holds(): boolean {

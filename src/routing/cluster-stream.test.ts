@@ -46,6 +46,7 @@ function streamOf(
     prepare: never,
     open: never,
     describeNew: never,
+    checkRoom: never,
     holds: () => false,
     create: never,
     close: never,

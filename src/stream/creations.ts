@@ -139,6 +139,9 @@ export class Creations {
     const logStart = draft?.fork.startOffset ?? startOffset;
     const state = { name, settings: { version: 1, ...settings }, ...emptyState, logStart };
     const placed = this.#context.logs.describeNew(state, logStart, [...this.#placed], writerAt);
+    // The catalogue's entry precedes the log. If the journal rejected only the log, an unusable stream would remain.
+    const counts = { existing: this.#meta.catalogue.size, pending: this.#placed.size };
+    if (!isSystemName(name)) this.#context.logs.checkRoom(placed, counts);
     this.#placed.add(placed);
     try {
       const nowMicros = this.#context.time.now()?.latestMicros;

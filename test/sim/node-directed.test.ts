@@ -1127,3 +1127,37 @@ directed(
     heal();
   },
 );
+
+for (const [what, shape] of [
+  ["a standalone node", { isStandalone: true }],
+  ["a cluster", { voters: 3 }],
+] as const) {
+  const options = { log: { snapshotMaxBytes: 2_500 } };
+  directed(
+    `a creation that the journal of ${what} has no room for leaves no stream`,
+    { ...shape, options },
+    async ({ app }) => {
+      const created: string[] = [];
+      const create = async (number: number) => {
+        const stream = app.client.stream(`s/${number}`, { codec: text });
+        try {
+          await (number % 2 === 0 ? stream.create() : stream.append("x"));
+          created.push(stream.name);
+        } catch (error) {
+          const { nothingWritten, detail } = app.tolerate(error);
+          assert.deepEqual([nothingWritten, detail?.limit?.name], [true, "journal_snapshot_max_bytes"]);
+        }
+      };
+      await Promise.all(Array.from({ length: 20 }, (_, number) => create(number)));
+      for (let number = 20; number < 24; number++) await create(number);
+      assert.ok(created.length > 0 && created.length < 20, `${created.length} streams fit`);
+      const { streams } = await app.client.list("s/");
+      assert.deepEqual(
+        streams.map(({ name }) => name),
+        created.toSorted(),
+      );
+      for (const name of created) await app.client.stream(name).delete();
+      await app.client.stream("later").create();
+    },
+  );
+}

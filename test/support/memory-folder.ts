@@ -104,6 +104,7 @@ export class MemoryFolder implements DataFolder {
   readonly isSnapshotFull = false;
   readonly availableInodes = undefined;
   allowPacking(): void {}
+  checkRoom(): void {}
   corruptGroups(): number[] {
     return [...this.#logs.values()].flatMap(({ group, corruption }) => (corruption === undefined ? [] : group));
   }

@@ -524,6 +524,8 @@ export interface DataFolder {
    * when the group is durable.
    */
   create(group: NewGroup): { log: GroupLog; made: Promise<void> };
+  /** @throws {TailraceError} `limit`: the journal's snapshot has no room for `count` more groups with such a note. */
+  checkRoom(count: number, note: Uint8Array): void;
   /**
    * Replaces a group's log with an empty one, for example if the log is corrupt and other replicas have the data. The
    * result is a new replica, whose `generation` is one higher. Term, vote and floor are kept. Resolves when the new log

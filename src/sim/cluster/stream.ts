@@ -215,6 +215,7 @@ const noLogs: Replicas = {
   recovered() {},
   isHere: () => true,
   open: () => undefined,
+  checkRoom: () => {},
   describeNew: () => {
     throw new Error("groups are described by the run");
   },

@@ -67,15 +67,22 @@ export default {
       });
     }
     const erased = new Map<string, number>();
+    const rejected = new Set<string>();
     app.repeat(3_000, async () => {
       const [stream, { catalogueLosses }] = [app.client.stream(`erased/${count++}`), app.ledger];
-      await stream.create();
+      await stream.create().catch((error: unknown) => {
+        const { reason, nothingWritten } = app.tolerate(error);
+        if (reason === "LIMIT" && nothingWritten) rejected.add(stream.name);
+        throw error;
+      });
       await stream.delete();
       erased.set(stream.name, catalogueLosses);
     });
     return () =>
       app.eventually("a late creation brings a deleted stream back", async () => {
         const { streams } = await app.client.list("erased/");
+        const left = streams.find(({ name }) => rejected.has(name));
+        if (left) throw new Error(`a rejected creation leaves a stream\n  ${left.name}`);
         return streams.find(({ name }) => erased.get(name) === app.ledger.catalogueLosses)?.name;
       });
   },

@@ -53,15 +53,14 @@ export function* latestDueMs(payload: Uint8Array, field: string): Steps<number> 
 /** The latest due time of an append, and the time of the append. */
 export interface AppendedDue {
   readonly latestMs: number;
-  /** Undefined without an agreed time. Retention and expiry pause then, and only a fixed expiry is checked. */
-  readonly nowMicros: number | undefined;
+  readonly nowMicros: number;
   /** The fixed end of the stream's lifetime, which a quota may set. Default: the setting `expiresAt`. */
   readonly endMicros?: number | undefined;
 }
 
 /** The error for a record that its stream may delete before it is due. Undefined if the stream keeps it long enough. */
 export function dueTooLate(
-  { latestMs, nowMicros = Number.POSITIVE_INFINITY, endMicros }: AppendedDue,
+  { latestMs, nowMicros, endMicros }: AppendedDue,
   settings: StreamSettings,
   field: string,
 ): TailraceError | undefined {

@@ -3,6 +3,8 @@ import { test } from "node:test";
 import { ManualClock } from "../../test/support/manual-clock.ts";
 import { MemoryFolder } from "../../test/support/memory-folder.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
+import { dueHeader } from "../model/records.ts";
+import { encodeHeader, RecordsWriter } from "../model/records-writer.ts";
 import { AgreedClock } from "./agreed-clock.ts";
 
 const trueMicros = 1_800_000_000_000_000;
@@ -106,4 +108,17 @@ test("a record from the future keeps its full age if it was first seen while the
   assert.equal(stream.logStart, 0);
   await clock.pass(10_000);
   assert.equal(stream.logStart, 1);
+});
+
+test("a record that retention would delete before it is due is rejected while the time is unknown, too", async () => {
+  const { clock, time } = await among(0, undefined, undefined);
+  const streams = await streamsOf(new MemoryFolder(), { clock, time });
+  const { stream } = await streams.create("s", { retentionAgeS: 60 });
+  const appendDelayed = (delayS: number) => {
+    const due = new Date(clock.nowMicros() / 1000 + delayS * 1000).toISOString();
+    return stream.append(RecordsWriter.payloadOf(Buffer.from("a"), 0, 1, encodeHeader(dueHeader, Buffer.from(due))));
+  };
+  assert.equal(time.now(), undefined);
+  await assert.rejects(appendDelayed(61), /keeps records for only 60 s/);
+  assert.equal((await appendDelayed(59)).startOffset, 0);
 });

@@ -116,7 +116,7 @@ async function appendNow(
   }
   const { payload, recordCount, dueMs } = checked;
   const endMicros = log.stored.lifetime?.expiresAtMicros;
-  const due = dueMs === 0 ? undefined : { latestMs: dueMs, endMicros, nowMicros: log.context.time.now()?.latestMicros };
+  const due = dueMs === 0 ? undefined : { latestMs: dueMs, endMicros, nowMicros: delayStartMicros(log) };
   let appended: AppendedBatch | undefined;
   usage.reserve(payload.length);
   try {
@@ -134,6 +134,11 @@ async function appendNow(
   if (options.close === undefined) return receipt;
   log.context.closedCount += 1;
   return { ...receipt, closeReason: options.close };
+}
+
+/** Without an agreed time, this is the time that the batch gets. Retention counts from it once the clocks agree. */
+function delayStartMicros({ context: { time } }: StreamLog): number {
+  return time.now()?.latestMicros ?? time.correctedMicros();
 }
 
 interface CheckedRecords {

@@ -105,7 +105,7 @@ export interface StreamsOptions extends FirstStart {
   /** Default: memory and inodes allow `limits.streamsMax`. */
   readonly capacity?: Pick<StreamCapacity, "limit">;
   /** Default: `clock`, as on a standalone node. */
-  readonly time?: Pick<AgreedClock, "now">;
+  readonly time?: StreamContext["time"];
   /** Undefined on a standalone node. */
   readonly cluster?: CatalogueCluster | undefined;
   /** Undefined if this node has no archive. */

@@ -78,7 +78,7 @@ export interface StreamContext {
   readonly renewals: Pick<StreamRenewals, "use" | "hold" | "admit">;
   /** Receives the signs of writers: see `writer-timeouts.ts`. */
   readonly writers: { heard(log: StreamLog): void; appending(log: StreamLog, append: Promise<unknown>): void };
-  readonly time: Pick<AgreedClock, "now">;
+  readonly time: Pick<AgreedClock, "now" | "correctedMicros">;
   readonly outages: Pick<Outages, "need" | "lostMicrosSince" | "recordedMicrosSince" | "unreportedMicros">;
   /** The nodes that hold `_consumers`. */
   readonly consumerNodes: () => readonly string[];

@@ -18,7 +18,7 @@ export const withoutCatalogue = {
     checkCreation: () => {},
   },
   renewals: { use: () => {}, hold: () => () => {}, admit: (_, append) => append.proceed() },
-  time: { now: () => undefined },
+  time: { now: () => undefined, correctedMicros: () => 0 },
   mayTrimCatalogue: () => false,
   confirmCatalogue: async () => {},
   archive: undefined,

@@ -3,7 +3,7 @@
  * @module
  */
 
-import { create, toJson, toJsonString } from "@bufbuild/protobuf";
+import { create, isFieldSet, type JsonValue, toJson, toJsonString } from "@bufbuild/protobuf";
 import type { Steps } from "../../../base/steps.ts";
 import { invalidField } from "../../../model/errors.ts";
 import { decodeJson } from "../../../protocol/json-steps.ts";
@@ -14,6 +14,7 @@ import {
   StreamSchema,
   type StreamSettings,
   StreamSettingsSchema,
+  StreamState,
 } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import { noStore } from "../caching.ts";
 import { json } from "../web-response.ts";
@@ -23,11 +24,19 @@ import { allFields } from "./request.ts";
 const uncached = { "cache-control": noStore };
 
 export function pageResponse({ streams, nextPageToken, stale }: ListStreamsResponse, query: Query): Response {
-  const page = { streams: streams.map((stream) => toJson(StreamSchema, stream, allFields)), stale };
+  const page = { streams: streams.map(listedJson), stale };
   // Omit an empty `nextPageToken`, because clients may take its mere presence as a sign that there are more pages.
   if (nextPageToken === "") return json(JSON.stringify(page), uncached);
   const next = new URLSearchParams([...query.set("page_token", nextPageToken)]);
   return json(JSON.stringify({ ...page, nextPageToken }), { ...uncached, link: `<?${next}>; rel="next"` });
+}
+
+/** The offsets, size and close of an unavailable stream are unknown. Zeros would describe it as empty and open. */
+function listedJson(stream: Stream): JsonValue {
+  const all = toJson(StreamSchema, stream, allFields);
+  if (stream.state !== StreamState.UNAVAILABLE) return all;
+  const known = StreamSchema.fields.filter((field) => isFieldSet(stream, field)).map(({ jsonName }) => jsonName);
+  return Object.fromEntries(Object.entries(all ?? {}).filter(([name]) => known.includes(name)));
 }
 
 export function* settingsIn(body: Uint8Array): Steps<StreamSettings> {

@@ -1,12 +1,17 @@
-/** Clients of a node behind nginx with its default `proxy_pass`. */
+/** Clients of a node behind nginx with its default `proxy_pass`, and the manual's configuration for several nodes. */
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { text } from "node:stream/consumers";
 import { after, before, describe, test } from "node:test";
 import { createConnectTransport, createGrpcTransport, createGrpcWebTransport } from "@connectrpc/connect-node";
 import { toRequestError } from "../../src/client/common/errors.ts";
 import { connect, createClient } from "../../src/client/index.ts";
 import { startTestNode, type TestNode } from "../protocols/support/test-node.ts";
 import { runCli } from "../support/cli.ts";
-import { hasNginx, type Nginx, startNginx } from "../support/nginx.ts";
+import { read } from "../support/doc-pages.ts";
+import { hasNginx, type Nginx, runNginx, startNginx } from "../support/nginx.ts";
 import { unless } from "../support/skip.ts";
 import { payloadOf } from "../support/streams.ts";
 
@@ -71,6 +76,48 @@ describe("behind nginx", unless(hasNginx, "nginx is not installed"), () => {
     assert.match(stderr, /^tailrace: Request streaming needs HTTP\/2\. .* use grpc_pass .*\. Nothing was appended\.$/m);
     assert.equal(code, 1);
   });
+});
+
+test("with the manual's configuration, nginx repeats no append that a node has received", {
+  timeout: 10_000,
+  ...unless(hasNginx, "nginx is not installed"),
+}, async (t) => {
+  const received: string[] = [];
+  const startDyingNode = async () => {
+    const server = createServer(async (request) => {
+      received.push(`${await text(request)} from ${request.headers["x-forwarded-for"]}`);
+      request.socket.destroy();
+    });
+    t.after(() => server.close());
+    await once(server.listen(0, "127.0.0.1"), "listening");
+    return `127.0.0.1:${(server.address() as AddressInfo).port}`;
+  };
+  const [first, second] = [await startDyingNode(), await startDyingNode()];
+  const [, configuration = ""] = /```nginx\n(.*?)```/s.exec(read("docs/reference/proxies.md")) ?? [];
+  const nginx = await runNginx((port) => {
+    const local = configuration
+      .replace("10.0.0.1:8400", first)
+      .replace("10.0.0.2:8400", second)
+      .replace("listen 443 ssl http2", `listen 127.0.0.1:${port}`)
+      .replace(/ssl_certificate.*/g, "")
+      .replaceAll("https://", "http://");
+    assert.deepEqual(new Set(local.match(/(?<=(server|listen) )[^:\s]+(?=[:;])/g)), new Set(["127.0.0.1"]));
+    return local;
+  });
+  t.after(() => nginx.close());
+  for (const [method, path, tries] of [
+    ["PUT", "a/b/records", 1],
+    ["PUT", "a/records?split=lines", 1],
+    ["POST", "a/records", 1],
+    ["PUT", "a", 2],
+  ] as const) {
+    const { status } = await fetch(`${nginx.url}/v1/streams/${path}`, { method, body: "body" });
+    assert.deepEqual(
+      [status, received.splice(0)],
+      [502, Array(tries).fill("body from 127.0.0.1")],
+      `${method} ${path}`,
+    );
+  }
 });
 
 async function* requests() {

@@ -77,9 +77,13 @@ describe("a node without certificates", options, () => {
   test("tail -F follows a file", options, () => follow(node.url, "live", ["old"]));
 
   test("Behind nginx", { ...options, ...unless(hasNginx, "nginx is not installed") }, async () => {
-    const [settings] = blocksIn(read("docs/reference/proxies.md").split("### Long and live bodies")[1] ?? "");
+    const proxies = read("docs/reference/proxies.md");
+    const [settings] = blocksIn(proxies.split("### Long and live bodies")[1] ?? "");
+    const [locations = ""] =
+      /^ {2}location .*^ {2}}$/ms.exec(blocksIn(proxies.split("## nginx")[1] ?? "")[0] ?? "") ?? [];
     const nginx = await runNginx(
-      (port) => `server { listen 127.0.0.1:${port}; location / { proxy_pass ${node.url}; ${settings} } }`,
+      (port) =>
+        `server { listen 127.0.0.1:${port}; ${settings} ${locations.replaceAll("https://tailrace", node.url)} }`,
     );
     try {
       await follow(

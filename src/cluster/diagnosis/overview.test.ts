@@ -51,6 +51,17 @@ describe("assemble()", () => {
     assert.deepEqual(wordsOf(restarted), ["streams unknown", "unknown", "unknown"]);
   });
 
+  test("the streams that a node leads are counted by the others while it doesn't know its streams", () => {
+    const restarted = answer({ streamsUnknown: true }, { id: "a", isSelf: true }, { id: "b" }, { id: "c" });
+    const second = answer({ streams: 9n }, { id: "a", leads: 2n }, { id: "b", isSelf: true, leads: 4n });
+    const third = answer({ streams: 9n }, { id: "a", leads: 3n }, { id: "b", leads: 5n }, { id: "c", leads: 2n });
+    const overview = assemble([restarted, second, third], []);
+    assert.deepEqual(
+      overview.servers.map((server) => loadWords(overview, server, "leads")),
+      ["3", "4", "2"],
+    );
+  });
+
   test("a node's load and health come from its own response, and its state from the first response", () => {
     const first = answer(
       undefined,

@@ -60,8 +60,12 @@ export function assemble(responses: readonly StatusResponse[], unreached: readon
     const [first] = rows;
     if (first === undefined) return [];
     const counts = informed.filter((row) => row.id === id);
-    const { holds } = counts.find(({ isSelf }) => isSelf) ?? counts[0] ?? first;
-    return { ...serverOf(first, own.get(id), rows, cluster), holds };
+    const server = serverOf(first, own.get(id), rows, cluster);
+    const ownCounts = counts.find(({ isSelf }) => isSelf);
+    const { holds } = ownCounts ?? counts[0] ?? first;
+    // A node that has just started may not know its streams yet. Each other node counts only those that it holds too.
+    const { leads } = ownCounts ?? counts.toSorted((a, b) => Number(b.leads - a.leads))[0] ?? server;
+    return { ...server, holds, leads };
   });
   return { cluster, servers, answered: new Set(own.keys()), unreached };
 }

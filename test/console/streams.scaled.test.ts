@@ -251,6 +251,10 @@ describe("the console's streams", ifChromium, () => {
     await consumers.setGroup({ stream: name, group: "mailers" });
     await append("shop/refunds", 1);
     await consumers.setGroup({ stream: "shop/refunds", group: "payers", deadLetterStream: name });
+    for (const [subscription, streams] of Object.entries({ packers: "shop/*", others: "other/*" })) {
+      await client.services.push.setSubscription({ name: subscription, streams, pull: true });
+    }
+    const subscribed = "Undelivered records are lost for 1 subscription (packers).";
     const routed = "It takes the dead letters of 1 group (payers of shop/refunds).";
     await open(`/${name}?tab=settings`, async (page) => {
       const dialog = await openDialog(page, "Trim");
@@ -263,6 +267,7 @@ describe("the console's streams", ifChromium, () => {
       await dialog.getByLabel("First offset to keep").fill("1,000");
       await dialog.getByText(/This deletes 1,000 records \(offsets 0 to 999; about 10\d\.\d kB\)/).waitFor();
       await dialog.getByText("Not yet processed by: 1 cursor (billing) and 1 group (mailers).").waitFor();
+      await dialog.getByText(subscribed).waitFor();
       await checkLooks(page, "stream-trim");
       const detail = { desc: ErrorDetailSchema, value: { reason: Reason.FATE_UNKNOWN, todo: "Use a producer" } };
       const trailer = setTrailerStatus(new Headers(), new ConnectError("Unknown", Code.Unavailable, {}, [detail]));
@@ -300,6 +305,7 @@ describe("the console's streams", ifChromium, () => {
       await (await openDialog(page, "Delete")).getByText("with 1,000 records (offsets 1,000 to 1,999;").waitFor();
       await dialog.getByText("Deleted with it: 2 cursors (billing, search) and 1 group (mailers).").waitFor();
       await dialog.getByText(routed).waitFor();
+      await dialog.getByText(subscribed).waitFor();
       await checkLooks(page, "stream-delete");
       await confirm(dialog, "Delete stream");
       await assert.rejects(get(name), /not_found/);

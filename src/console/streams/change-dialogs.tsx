@@ -18,7 +18,7 @@ import { FormDialog } from "../ui/dialog.tsx";
 import { Checkbox, Field } from "../ui/field.tsx";
 import { Notice } from "../ui/notice.tsx";
 import { toast } from "../ui/toast.tsx";
-import { AffectedConsumers, RoutedGroups, recordsBelow, useConsumers } from "./losses.tsx";
+import { AffectedConsumers, AffectedSubscriptions, RoutedGroups, recordsBelow, useConsumers } from "./losses.tsx";
 import { FenceToken, recordCount } from "./stream-values.tsx";
 
 export interface ChangeProps {
@@ -134,6 +134,7 @@ export function TrimDialog({ stream, onClose }: ChangeProps): VNode {
       {isValid && (
         <Notice tone="bad" title={`This deletes ${loss} for good`}>
           <AffectedConsumers query={consumers} below={end} />
+          <AffectedSubscriptions stream={name} />
           {end < typed && <p>The snapshot needs the records from offset {formatCount(end)} on, so they stay.</p>}
           {dropSnapshot && <p>New readers can no longer compute the stream's state.</p>}
         </Notice>
@@ -155,6 +156,7 @@ export function DeleteDialog({ stream, onClose }: ChangeProps): VNode {
     <FormDialog title={`Delete ${name}?`} submit="Delete stream" isDangerous onSubmit={send} onClose={onClose}>
       <Notice tone="bad" title={loss}>
         <AffectedConsumers query={consumers} />
+        <AffectedSubscriptions stream={name} />
         <RoutedGroups stream={name} />
         <p>Its writers and readers get an error. A later append may create a new stream of this name.</p>
       </Notice>

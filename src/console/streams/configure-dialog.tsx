@@ -14,7 +14,7 @@ import { Checkbox } from "../ui/field.tsx";
 import { Notice } from "../ui/notice.tsx";
 import { toast } from "../ui/toast.tsx";
 import type { ChangeProps } from "./change-dialogs.tsx";
-import { AffectedConsumers, recordsBelow, useConsumers } from "./losses.tsx";
+import { AffectedConsumers, AffectedSubscriptions, recordsBelow, useConsumers } from "./losses.tsx";
 import { SettingFields, shownRows } from "./setting-fields.tsx";
 import { formatSetting, parseSettings, type SettingTexts, settingWords, unsetText } from "./setting-text.ts";
 import { recordCount } from "./stream-values.tsx";
@@ -130,6 +130,7 @@ function RetentionLoss({ stream, retentionAgeS, retentionBytes }: Retention & { 
     <Notice tone="warning" title="A lower retention deletes records for good">
       <p>{now()} Retention deletes whole segments.</p>
       {isLoss && <AffectedConsumers query={consumers} below={end} />}
+      {isLoss && <AffectedSubscriptions stream={stream.name} />}
     </Notice>
   );
 }

@@ -4,6 +4,7 @@
  */
 import type { VNode } from "preact";
 import { counted, formatBytes, formatCount } from "../../base/units.ts";
+import { coversStream } from "../../model/stream-pattern.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { totalBytesOf } from "../../wire/stream-size.ts";
 import { api } from "../core/api.ts";
@@ -76,6 +77,14 @@ export function AffectedConsumers({ query: { data, error }, below }: AffectedCon
       {!data.isComplete && ` Only the first ${formatCount(listedMax)} of each kind were checked.`}
     </p>
   );
+}
+
+/** Names the subscriptions that cover a stream. The API doesn't say how far each has come in that stream. */
+export function AffectedSubscriptions({ stream }: { readonly stream: string }): VNode | null {
+  const { data, error } = useQuery((call) => api.push.listSubscriptions({ pageSize: listedMax }, call), []);
+  if (error !== undefined) return <p>Subscriptions may still need these records. They can't be listed now.</p>;
+  const names = data?.subscriptions.filter(({ streams }) => coversStream(streams, stream)).map(({ name }) => name);
+  return names?.length ? <p>{`Undelivered records are lost for ${named(names, "subscription")}.`}</p> : null;
 }
 
 /** Names the groups that send their dead letters to a stream that will accept none. */

@@ -23,6 +23,8 @@ describe("no record is lost without notice, and the operator gets a clean status
   randomRuns(nodeSimulation, { from: 1, seeds: 6, profile: "idle", mustCover: ofIdle, longFactor: 20 });
   const ofPulls = ["a record crashed its worker", "a worker without read was rejected"];
   randomRuns(nodeSimulation, { from: 1, seeds: 3, profile: "pulls", mustCover: ofPulls, longFactor: 5 });
+  const ofTokens = ["a valid token was checked", "a revoked token was checked"];
+  randomRuns(nodeSimulation, { from: 1, seeds: 1, profile: "tokens", mustCover: ofTokens, longFactor: 10 });
 });
 
 /** Each event, with the workloads, faults and incidents without which a plan isn't worth running for it. */

@@ -73,6 +73,7 @@ export const nodeSimulation: Simulation<NodeScript> = {
     ...["a worker died with a lease", "a record crashed its worker", "an acknowledgement came too late"],
     ...["a pattern's record became a dead letter", "a pattern's records were counted as deleted"],
     "a worker without read was rejected",
+    ...["a valid token was checked", "a revoked token was checked"],
     "a reader that lacked a record was told that its node is stale",
   ],
 };

@@ -97,6 +97,39 @@ test("a follower continues at the cursors of its streams", { timeout }, async ()
   assert.deepEqual(await readTo("3"), ["c/y 2", "c/z 3"]);
 });
 
+test("with a cursor, latest applies only to the first run, so no new stream is skipped", { timeout }, async () => {
+  /** Follows until it has this many records and closes, and a record of `r/end` shows that it runs. */
+  const run = async (count: number) => {
+    const read: string[] = [];
+    const onClose = (stream: string) => read.push(`${stream} closed`);
+    const stop = new AbortController();
+    const options = { codec: text, cursor: "mail", from: "latest", onClose, signal: stop.signal } as const;
+    const ended = (async () => {
+      for await (const { stream, value } of tailrace.follow("r/", options)) read.push(`${stream} ${value}`);
+    })();
+    await until(async () => (await append("r/end", "")) && read.includes("r/end "));
+    const others = () => read.filter((line) => line !== "r/end ").sort();
+    await until(
+      () => others().length >= count,
+      () => others().join(),
+    );
+    stop.abort();
+    await ended;
+    await tailrace.stream("r/end").delete();
+    return others();
+  };
+  // The same name under another prefix belongs to another reader.
+  await append("elsewhere", "0");
+  await tailrace.stream("elsewhere").cursor("mail").commit(1);
+  await append("r/old", "0");
+  assert.deepEqual(await run(0), []);
+
+  await append("r/old", "1");
+  await append("r/new", "1");
+  await tailrace.stream("r/short", { codec: text }).append("1", { close: true });
+  assert.deepEqual(await run(4), ["r/new 1", "r/old 1", "r/short 1", "r/short closed"]);
+});
+
 test("a program waits for the first stream, and exits when it leaves the loop", { timeout }, async () => {
   const program = new ServerProcess([...runtimeCommand("./support/follower", import.meta.url), node.url, "none/"]);
   const lists = async () => {

@@ -40,6 +40,7 @@ import { type VisibilityOptions, whileVisible } from "./visibility.ts";
 export interface PrefixReadOptions extends CommitOptions, VisibilityOptions {
   /**
    * Where to start in existing streams. Default: "earliest". Streams created later are read from their first record.
+   * With `cursor`, this applies only if none of the streams has the cursor yet.
    */
   readonly from?: "earliest" | "latest" | undefined;
   /**
@@ -141,6 +142,8 @@ export class PrefixFollower {
   readonly #unavailable = new Set<bigint>();
   /** Whether a stream was last reported as stale, by name. */
   readonly #isStale = new RecentValues<boolean>(forgottenMax);
+  /** Whether an earlier run has left its cursor under the prefix. A stream without the cursor is then a new one. */
+  #isResumed = false;
   #isFirstList = true;
   #firstListAtMs = 0;
   #isWatching = false;
@@ -297,7 +300,7 @@ export class PrefixFollower {
   }
 
   async #findCursors(signal: AbortSignal): Promise<Map<bigint, SavedPosition>> {
-    const { cursor } = this.#options;
+    const { cursor, prefix } = this.#options;
     const offsets = new Map<bigint, SavedPosition>();
     if (cursor === undefined) return offsets;
     let pageToken = "";
@@ -305,9 +308,10 @@ export class PrefixFollower {
       const options = { signal, timeoutMs: responseMaxMs };
       const list = () => this.#client.consumers.listCursors({ pageSize, pageToken }, options);
       const page = await whenStarted(list, signal);
-      for (const { name, streamId, offset, previousDigest = noDigest } of page.cursors) {
-        if (name === cursor)
-          offsets.set(streamId, { next: toPosition(offset, "offset"), previousDigest: previousDigest.slice() });
+      for (const { name, stream, streamId, offset, previousDigest = noDigest } of page.cursors) {
+        if (name !== cursor) continue;
+        this.#isResumed ||= stream.startsWith(prefix);
+        offsets.set(streamId, { next: toPosition(offset, "offset"), previousDigest: previousDigest.slice() });
       }
       pageToken = page.nextPageToken;
     } while (pageToken !== "");
@@ -401,6 +405,7 @@ export class PrefixFollower {
   #startIn({ id, logStart, lastAppendTime, closed }: Stream, end: number): Omit<SavedPosition, "previousDigest"> {
     const { from, start } = this.#options;
     const next = toPosition(logStart, "log_start");
+    if (this.#isResumed) return { next };
     const isLatest = (start?.case ?? from) === "latest";
     if (this.#isFirstList) return { next: from === "latest" ? end : next, start, isCloseReported: isLatest && closed };
     if (!this.#unavailable.delete(id)) return { next };

@@ -106,6 +106,14 @@ for (const deadLetters of ["permanent-dead", undefined]) {
   });
 }
 
+test("without dead letters, a PermanentError is acknowledged only once onError has taken it", { timeout }, async () => {
+  const stream = await streamOf("unreported", "bad");
+  const reject = () => Promise.reject(new PermanentError("no such customer"));
+  const onError = () => Promise.reject(new Error("the database is down"));
+  await assert.rejects(stream.work(group, reject, { onError, retryDelayMs: 0 }), /the database is down/);
+  assert.deepEqual(await drain("unreported", {}), ["bad"]);
+});
+
 test("from positions a new group, and never moves an existing one", { timeout }, async () => {
   const stream = tailrace.stream("from", { codec: text });
   await stream.appendAll([{ value: "a" }, { value: "b" }]);

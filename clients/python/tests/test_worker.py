@@ -72,6 +72,25 @@ async def test_a_failed_record_holds_up_its_stream_until_it_is_dead(client, name
     assert (await contents(client.stream(f"dead-{name}")))[0] == ["bad", "hopeless"]
 
 
+async def test_without_dead_letters_a_permanent_error_is_acknowledged_only_once_on_error_has_taken_it(client, name):
+    seen = []
+
+    def handle(record):
+        if record.text == "hopeless":
+            raise PermanentError
+        seen.append(record.text)
+
+    def fail(error, record):
+        raise OSError("the database is down")
+
+    await client.stream(f"{name}/a").append("hopeless", "last")
+    with pytest.raises(OSError, match="the database is down"):
+        await client.work(f"{name}/*", name, handle, order="stream", retry_delay=0, on_error=fail)
+    async with working(client, name, handle, on_error=lambda _, record: seen.append(record.text)):
+        await until(lambda: "last" in seen)
+    assert seen == ["hopeless", "last"]
+
+
 async def test_a_lease_is_extended_and_a_stop_gives_its_rest_back(client, name):
     seen, finish = [], asyncio.Event()
 

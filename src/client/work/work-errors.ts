@@ -3,7 +3,10 @@
  * @module
  */
 
-/** Throw this from a handler of `work` if another try is pointless. The record goes to the dead letters at once. */
+/**
+ * Throw this from a handler of `work` if another try is pointless. The record goes to the dead letters at once. Without a
+ * dead-letter stream, it is acknowledged once `onError` has succeeded.
+ */
 export class PermanentError extends Error {
   override readonly name = "PermanentError";
 }

@@ -211,7 +211,7 @@ class Worker<Out> {
       onLost: (record) => {
         const error = new WorkError("leaseLost");
         this.#handlers.get(record)?.controller.abort(error);
-        this.#report(error, record);
+        void this.#report(error, record);
       },
       onLongStall: () => {
         this.#limit = slots.batchSlots;
@@ -546,9 +546,9 @@ class Worker<Out> {
     // A loss has been reported already. The acknowledgement still counts if no other worker has got the record yet.
     const isHeld = record.lease.open.has(record.offset);
     try {
-      if (!(await this.#leases.acknowledge(record)) && isHeld) this.#report(new WorkError("leaseLost"), record);
+      if (!(await this.#leases.acknowledge(record)) && isHeld) void this.#report(new WorkError("leaseLost"), record);
     } catch (error) {
-      this.#report(new WorkError("notAcknowledged", error), record);
+      void this.#report(new WorkError("notAcknowledged", error), record);
       // Otherwise each record would run again and again. The next receive call reports a deleted stream or group.
       const failure = toRequestError(error);
       if (isRejection(failure) && failure.code !== Code.NotFound) this.#fail(failure);
@@ -558,25 +558,34 @@ class Worker<Out> {
   /** @param isCause False if the error may be due to another record of the batch. */
   async #failed(record: HeldRecord, error: unknown, isCause = true): Promise<void> {
     const { retryDelayMs = (deliveries) => Math.min(1_000 * 2 ** (deliveries - 1), retryMaxMs) } = this.#options;
-    if (!(error instanceof WorkError && error.kind === "leaseLost")) this.#report(error, record);
+    const isReported = error instanceof WorkError && error.kind === "leaseLost";
+    const reporting = isReported ? undefined : this.#report(error, record);
     if (error instanceof WorkError && error.kind === "stopped") return await this.#leases.expire(record);
     const dead = isCause && error instanceof PermanentError;
     if (dead) {
       const { client, subscription } = this.#context;
       const find = subscription ? findSubscription : findGroup;
       const group = await find(client, this.#name, this.#ended.signal).catch(() => undefined);
-      if (group?.deadLetterStream === "" && !group.deadLetterStreamHidden) return await this.#succeeded(record);
+      const hasNoDeadLetters = group?.deadLetterStream === "" && !group.deadLetterStreamHidden;
+      // The report is then the only trace of the failure, so it must succeed before the record is given up.
+      if (hasNoDeadLetters && (await reporting)) return await this.#succeeded(record);
     }
     const askedMs = typeof retryDelayMs === "number" ? retryDelayMs : retryDelayMs(record.deliveries);
     const delayMs = Math.min(Math.max(Math.ceil(askedMs) || 0, 0), timeMaxMs);
     await this.#leases.release([record], { delayMs, dead, error: errorTextOf(error) });
   }
 
-  #report(error: unknown, { offset, lease: { stream } }: HeldRecord): void {
+  /** Resolves with whether `onError` has succeeded. Never rejects. */
+  #report(error: unknown, { offset, lease: { stream } }: HeldRecord): Promise<boolean> {
     const { group } = this.#name;
     const log = () => console.error(`Record ${offset} of "${stream}" in group "${group}":`, error);
     const { onError = log } = this.#options;
-    this.#spawn(new Promise((resolve) => resolve(onError(error, Number(offset), stream))));
+    const report = new Promise((resolve) => resolve(onError(error, Number(offset), stream)));
+    this.#spawn(report);
+    return report.then(
+      () => true,
+      () => false,
+    );
   }
 }
 

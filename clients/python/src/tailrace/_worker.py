@@ -47,7 +47,10 @@ class LeasedRecord(Record):
 
 
 class PermanentError(Exception):
-    """Raise this in a handler if another try is pointless. The record goes to the dead letters at once."""
+    """Raise this in a handler if another try is pointless. The record goes to the dead letters at once.
+
+    Without a dead-letter stream, it is acknowledged once `on_error` has succeeded.
+    """
 
 
 class WorkError(TailraceError):
@@ -274,12 +277,12 @@ class Worker:
         await self._keep_during(lease, handler)
         error = WorkError("The record may run again: its handler was cancelled") if handler.cancelled() else None
         failure = error or handler.exception()
-        if failure is not None:
-            if not isinstance(failure, Exception):
-                raise failure
-            await self._report(failure, record)
+        if failure is not None and not isinstance(failure, Exception):
+            raise failure
+        is_reported = failure is not None and await self._report(failure, record)
         is_dead = isinstance(failure, PermanentError)
-        if failure is None or (is_dead and not await self._has_dead_letters()):
+        # Without dead letters, the report is the only trace of the failure.
+        if failure is None or (is_dead and is_reported and not await self._has_dead_letters()):
             lease.succeed()
             return True
         await lease.acknowledge()
@@ -300,11 +303,14 @@ class Worker:
         subscription = await find_subscription(self._nodes, self._options.name)
         return subscription is None or "deadLetterStream" in subscription or "deadLetterStreamHidden" in subscription
 
-    async def _report(self, error: Exception, record: LeasedRecord) -> None:
+    async def _report(self, error: Exception, record: LeasedRecord) -> bool:
+        """Returns whether `on_error` has succeeded."""
         try:
             await _call(self._options.on_error, error, record)
         except Exception as failure:
             self._fail(failure)
+            return False
+        return True
 
 
 async def _call(function: Callable[..., object], *arguments: Any) -> None:

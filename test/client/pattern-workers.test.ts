@@ -327,6 +327,25 @@ test("a lease whose response is lost is undone, although several tries meet a fr
   assert.deepEqual([stop.signal.reason, frozenTries < 0], [{ deliveries: 1 }, true]);
 });
 
+test("a failed record's release soon gives up a try that meets a frozen node", { timeout }, async (t) => {
+  const node = await startNode({ data: temporaryFolder() });
+  t.after(() => node.end("SIGKILL"));
+  const real = createFetchTransport({ baseUrl: node.url });
+  const deadlinesMs: (number | undefined)[] = [];
+  const unary: Transport["unary"] = async (method, signal, timeoutMs, header, input, context) => {
+    const isRelease = method.name === "ReleaseRecords" && Object(input).leaseId;
+    if (isRelease && deadlinesMs.push(timeoutMs) <= 2) throw new ConnectError("no response", Code.DeadlineExceeded);
+    return await real.unary(method, signal, timeoutMs, header, input, context);
+  };
+  await using client = connect(node.url, { transport: { unary, stream: (...call) => real.stream(...call) } });
+  await client.stream("released/a").append(Uint8Array.of(1));
+  const stop = new AbortController();
+  const handle = ({ deliveries }: LeasedRecord<Uint8Array>) => (deliveries === 1 ? assert.fail() : stop.abort());
+  const options = { order: "stream", leaseMs: 600_000, retryDelayMs: 0, onError() {}, signal: stop.signal } as const;
+  await client.work("released/*", "released", handle, options);
+  assert.deepEqual(deadlinesMs.slice(0, 3), [2_000, 4_000, 8_000]);
+});
+
 test("an older node is named as the cause", { timeout, ...needsRelease(fifthReleasedCommit) }, async (t) => {
   const node = await startNode({ data: temporaryFolder(), program: await releasedProgram(fifthReleasedCommit) });
   t.after(() => node.end("SIGKILL"));

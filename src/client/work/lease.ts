@@ -21,6 +21,11 @@ const retryMaxMs = 1_000;
 export const leaseMinMs = 1_000;
 /** The shortest timeout for extending a lease. A busy node may need this long. */
 const extendMinMs = 1_000;
+/**
+ * The first timeout of a release, which then doubles. A load balancer may send a try to a frozen node, the transport
+ * doesn't copy a release, and the record's stream or key waits for it.
+ */
+const releaseMinMs = 2_000;
 /** A handler gets this many microtasks before the next one starts. A timer would slow quick handlers down. */
 export const startMicrotasks = 12;
 
@@ -187,7 +192,9 @@ export class Leases {
         await gathered(offsets);
         lease.releases.delete(key);
         const request = { ...lease.name, ...how, offsets };
-        await this.#call((consumers, options) => consumers.releaseRecords(request, options)).catch(() => {});
+        await this.#call((consumers, options) => consumers.releaseRecords(request, options), releaseMinMs).catch(
+          () => {},
+        );
       };
       release = { offsets, sent: send() };
       lease.releases.set(key, release);
@@ -247,11 +254,16 @@ export class Leases {
     }
   }
 
-  #call<T>(send: (consumers: NodeClient["consumers"], options: CallOptions) => Promise<T>): Promise<T> {
+  #call<T>(
+    send: (consumers: NodeClient["consumers"], options: CallOptions) => Promise<T>,
+    firstTimeoutMs = changeMaxMs,
+  ): Promise<T> {
     const { client, signal } = this.#context;
     // Each call gets a signal of its own, because Node warns of a leak if one signal has many listeners.
     const own = AbortSignal.any([signal]);
-    return whenAnswered(() => send(client.consumers, { signal: own, timeoutMs: changeMaxMs }), own);
+    let tries = 0;
+    const nextTimeoutMs = () => Math.min(firstTimeoutMs * 2 ** tries++, changeMaxMs);
+    return whenAnswered(() => send(client.consumers, { signal: own, timeoutMs: nextTimeoutMs() }), own);
   }
 
   #hasStalledSince(atMs: number): boolean {

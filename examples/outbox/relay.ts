@@ -4,6 +4,8 @@
  * - A message's position in that order is its writer sequence, so a stream rejects repeats, however late they are.
  * - A stored sequence must imply that all earlier ones are stored. So an append starts only after the previous one has
  *   succeeded. A second relay follows the same rule, and can do no harm.
+ * - A deleted stream can't reject a repeat, and a crash of PostgreSQL moves the slot back. So the table `outbox_progress`
+ *   keeps the last relayed sequence.
  */
 import { setTimeout } from "node:timers/promises";
 import { LogicalReplicationService, type Pgoutput, PgoutputPlugin } from "pg-logical-replication";
@@ -16,6 +18,9 @@ const rejectedStream = "outbox-rejected";
 const rejectedMaxBytes = 512 * 1024;
 const rejectedHeaderMaxLength = 1_000;
 const retryPauseMs = 1_000;
+const saveProgress = `
+  insert into outbox_progress as progress values ($1, $2)
+  on conflict (slot) do update set sequence = greatest(progress.sequence, $2)`;
 
 interface Slot {
   readonly name: string;
@@ -46,6 +51,10 @@ async function findSlot(): Promise<Slot> {
 
 /** Relays until the connection or an append fails. */
 async function follow(slot: Slot): Promise<void> {
+  const progress = await pool.query<{ sequence: string }>("select sequence from outbox_progress where slot = $1", [
+    slot.name,
+  ]);
+  const relayed = progress.rows[0]?.sequence ?? "";
   const service = new LogicalReplicationService(database, {
     // Both kinds of automatic confirmation would cover messages that are not stored yet.
     acknowledge: { auto: false, timeoutSeconds: 0 },
@@ -68,12 +77,23 @@ async function follow(slot: Slot): Promise<void> {
   };
 
   let commitLsn = "";
+  /** The last sequence that this transaction has stored. */
+  let unsaved: string | undefined;
   const handle = async (entry: Pgoutput.Message) => {
     if (entry.tag === "begin") commitLsn = entry.commitLsn ?? "";
     if (entry.tag === "message" && entry.prefix.startsWith(prefix)) {
       // Transactions interleave in the WAL, so a message's own position orders it only within its transaction.
-      if (entry.transactional) await store(entry, `${slot.name} ${commitLsn} ${entry.messageLsn}`);
-      else console.error(`Skipped a message for ${entry.prefix}: pass true to pg_logical_emit_message.`);
+      const sequence = `${slot.name} ${commitLsn} ${entry.messageLsn}`;
+      if (!entry.transactional) {
+        console.error(`Skipped a message for ${entry.prefix}: pass true to pg_logical_emit_message.`);
+      } else if (sequence > relayed) {
+        await store(entry, sequence);
+        unsaved = sequence;
+      }
+    }
+    if (entry.tag === "commit" && unsaved !== undefined) {
+      await pool.query(saveProgress, [slot.name, unsaved]);
+      unsaved = undefined;
     }
     await confirm(entry.tag === "commit" ? entry.commitEndLsn : null);
     waiting--;

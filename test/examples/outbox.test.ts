@@ -59,8 +59,11 @@ describe("the outbox", { ...needsPostgres, ...needsPrograms("psql"), ...needs(do
     await until(async () => !(await holds("active")));
   }
 
+  /** As if the relay had died before it saved its progress. Only the streams can then reject repeats. */
+  const forgetProgress = async (): Promise<void> => void (await rowsOf("truncate outbox_progress"));
+
   /** Makes the slot send again what `emitAll` emits. */
-  async function relayTwice(emitAll: () => Promise<unknown>, between = async () => {}): Promise<void> {
+  async function relayTwice(emitAll: () => Promise<unknown>, between = forgetProgress): Promise<void> {
     await stopRelay();
     const [{ name }] = await rowsOf("select slot_name as name from pg_replication_slots");
     await rowsOf("select pg_copy_logical_replication_slot($1, 'saved')", name);
@@ -135,6 +138,14 @@ describe("the outbox", { ...needsPostgres, ...needsPrograms("psql"), ...needs(do
     assert.match(relay.output(), /Skipped a message for tailrace:a/);
   });
 
+  test("doesn't recreate a deleted stream from the events that the slot repeats", options, async () => {
+    await relayTwice(
+      () => emit("erased", "secret"),
+      () => tailrace.stream("erased").delete(),
+    );
+    assert.equal(await tailrace.stream("erased").describe(), undefined);
+  });
+
   test("sets aside, once, the events that can never be appended", options, async () => {
     await tailrace.stream("closed").close();
     await tailrace.stream("json").create({ contentType: "application/json" });
@@ -145,7 +156,7 @@ describe("the outbox", { ...needsPostgres, ...needsPrograms("psql"), ...needs(do
         for (const mebibytes of [2, 20]) await emit("large", "x".repeat(mebibytes << 20));
         await emit("closed-later", "good");
       },
-      async () => void (await tailrace.stream("closed-later").close()),
+      () => tailrace.stream("closed-later").close().then(forgetProgress),
     );
     const rejected = [];
     for await (const record of tailrace.stream("outbox-rejected").read())

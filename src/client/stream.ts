@@ -137,7 +137,8 @@ export class PageStream<In, Out = In> {
 
   /**
    * Appends records atomically and exactly once, even if the program is restarted and makes the same call again. Await
-   * each call before the next one.
+   * each call before the next one. A stream remembers its 10,000 latest producers, each for 7 idle days. After that, it
+   * stores a producer's sequence 0 again.
    * @returns the position of the records. Undefined if they were stored so long ago that the stream has forgotten the
    *   position.
    * @throws {RequestError} with the conflict `unknownProducer` if the stream has forgotten the producer. Then the

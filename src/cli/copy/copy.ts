@@ -6,6 +6,7 @@
 import { setMaxListeners } from "node:events";
 import { Code } from "@connectrpc/connect";
 import { concurrently } from "../../base/concurrently.ts";
+import { tlsProblem } from "../../base/http2-errors.ts";
 import { Semaphore } from "../../base/semaphore.ts";
 import { counted, formatBytes, formatCount } from "../../base/units.ts";
 import { hasTooManyOpen, isDiskFull } from "../../client/common/errors.ts";
@@ -341,8 +342,11 @@ class Retries {
     this.#ended.abort();
   }
 
-  #mayPass({ role, failure, isMisconfigured }: SideError): boolean {
-    if (isMisconfigured) return false;
+  #mayPass({ role, failure, isFirstContact }: SideError): boolean {
+    // Once TLS has worked, its failure may pass when a certificate is renewed.
+    if (isFirstContact && (tlsProblem(failure) ?? "closed") !== "closed") return false;
+    // A follower may start before the nodes.
+    if (isFirstContact && failure.kind === "unreachable" && !this.#follows) return false;
     if (failure.isWorthATry || hasTooManyOpen(failure) || (this.#follows && isDiskFull(failure))) return true;
     // A late append or another run has changed the target. The next try examines it again.
     return role === "target" && failure.reason === "OFFSET_TAKEN";

@@ -5,7 +5,6 @@
 import { setMaxListeners } from "node:events";
 import { type CallOptions, Code } from "@connectrpc/connect";
 import { present } from "../../base/assert.ts";
-import { tlsProblem } from "../../base/http2-errors.ts";
 import { stalenessOf } from "../../client/common/errors.ts";
 import { whenAdmitted } from "../../client/common/retry.ts";
 import { type NodeClient, type RequestError, toRequestError } from "../../client/index.ts";
@@ -50,7 +49,9 @@ export class Side {
       this.hasAnswered = true;
       return response;
     } catch (error) {
-      throw new SideError(this, toRequestError(error));
+      const failure = toRequestError(error);
+      this.hasAnswered ||= failure.detail !== undefined;
+      throw new SideError(this, failure);
     }
   }
 
@@ -107,15 +108,15 @@ function unlessStale<Response extends object>(response: Response): Response {
 export class SideError extends CommandError {
   readonly role: Side["role"];
   readonly failure: RequestError;
-  /** TLS has never worked with these flags. Later, the same failure may pass when a certificate is renewed. */
-  readonly isMisconfigured: boolean;
+  /** No call has reached this cluster yet, so its address or its certificates may be wrong. */
+  readonly isFirstContact: boolean;
 
   constructor({ role, credentials, hasAnswered }: Side, failure: RequestError) {
     const message = requestMessage(failure, credentials);
     super(`at the ${role}: ${role === "source" ? withSourceFlags(message) : message}`, requestExitCode(failure));
     this.role = role;
     this.failure = failure;
-    this.isMisconfigured = !hasAnswered && (tlsProblem(failure) ?? "closed") !== "closed";
+    this.isFirstContact = !hasAnswered;
   }
 }
 

@@ -1,13 +1,47 @@
 /** `tailrace copy` with nodes that are down, lag or reject a stream. */
 import assert from "node:assert/strict";
+import { createServer } from "node:http2";
+import { buffer } from "node:stream/consumers";
 import { test } from "node:test";
+import { type DescMethodUnary, fromBinary, type MessageShape, toBinary } from "@bufbuild/protobuf";
+import { AccessService } from "../../src/wire/gen/tailrace/v1/access_pb.ts";
 import { backupScene, run } from "../support/backups.ts";
+import { listen } from "../support/faulty-link.ts";
 import { restartingNode } from "./support.ts";
 
 const options = { timeout: 120_000 };
 const scene = backupScene();
 const source = restartingNode(scene.newPath());
 const target = restartingNode(scene.newPath());
+
+/** Another address of a node. It passes the responses of one RPC to `change`, which may also delay them. */
+async function relayTo<Method extends DescMethodUnary>(
+  url: string,
+  { name, output }: Method,
+  change: (response: MessageShape<Method["output"]>, index: number) => unknown,
+) {
+  let count = 0;
+  const passed = (entries: Iterable<[string, unknown]>) =>
+    Object.fromEntries(
+      [...entries].flatMap(([key, value]) => (/^(content-type|tailrace-)/.test(key) ? [[key, `${value}`]] : [])),
+    );
+  const server = createServer((request, response) => {
+    const relay = async () => {
+      const [headers, body] = [passed(Object.entries(request.headers)), new Uint8Array(await buffer(request))];
+      const upstream = await fetch(url + request.url, { method: "POST", headers, body });
+      let bytes: Uint8Array = await upstream.bytes();
+      if (upstream.ok && request.url.endsWith(`/${name}`)) {
+        const message = fromBinary<Method["output"]>(output, bytes);
+        await change(message, count++);
+        bytes = toBinary(output, message);
+      }
+      response.writeHead(upstream.status, passed(upstream.headers)).end(bytes);
+    };
+    // The command may have been killed.
+    relay().catch(() => response.destroy());
+  });
+  return { url: await listen(server), [Symbol.dispose]: () => void server.close() };
+}
 
 test("an address without a node is not tried again", options, async () => {
   await source.append("down", "a");
@@ -21,4 +55,14 @@ test("an address without a node is not tried again", options, async () => {
     assert.match(`${code} ${stderr}`, new RegExp(`^3 .*at the ${role}: .* refuses connections`, "s"));
     assert.doesNotMatch(stderr, /Trying again/);
   }
+});
+
+test("the permissions are checked even if the source doesn't know its policy at first", options, async () => {
+  await source.append("partly/a", "a");
+  using starting = await relayTo(source.url(), AccessService.method.getCaller, (caller, index) => {
+    caller.permissionsIncomplete = index === 0;
+    for (const permission of caller.permissions) permission.streams = ["partly/a"];
+  });
+  const { code, stderr } = await run(target.url(), ["copy", "partly/*", "--from", starting.url]);
+  assert.match(`${code} ${stderr}`, /^1 .*you may not read all of partly\/\* at the source/s);
 });

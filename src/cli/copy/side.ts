@@ -5,7 +5,7 @@
 import { setMaxListeners } from "node:events";
 import { type CallOptions, Code } from "@connectrpc/connect";
 import { present } from "../../base/assert.ts";
-import { stalenessOf } from "../../client/common/errors.ts";
+import { StaleError, stalenessOf } from "../../client/common/errors.ts";
 import { whenAdmitted } from "../../client/common/retry.ts";
 import { type NodeClient, type RequestError, toRequestError } from "../../client/index.ts";
 import { coversStream } from "../../model/stream-pattern.ts";
@@ -62,14 +62,19 @@ export class Side {
     return await this.call(({ streams }, options) => streams.listStreams(request, options).then(unlessStale));
   }
 
-  /** A list silently omits the streams that the caller may not view. Undefined if the node can't tell. */
+  /** A list silently omits the streams that the caller may not view. Undefined if the node is too old to tell. */
   async mayViewAll(prefix: string): Promise<boolean | undefined> {
-    const caller = await this.call(({ access }, options) => access.getCaller({}, options)).catch((error: unknown) =>
+    const caller = await this.call(async ({ access }, options) => {
+      const response = await access.getCaller({}, options);
+      if (response.permissionsIncomplete) throw new StaleError("the node doesn't know the access policy yet");
+      return response;
+    }).catch((error: unknown) =>
       error instanceof SideError && error.failure.code === Code.Unimplemented ? undefined : Promise.reject(error),
     );
-    if (caller === undefined || caller.permissionsIncomplete) return undefined;
     const covers = (pattern: string) => coversStream(pattern, `${prefix}*`);
-    return caller.permissions.some(({ operation, streams }) => /^(view|read)$/.test(operation) && streams.some(covers));
+    return caller?.permissions.some(
+      ({ operation, streams }) => /^(view|read)$/.test(operation) && streams.some(covers),
+    );
   }
 
   async describe(name: string): Promise<Stream> {

@@ -5,14 +5,34 @@ import { buffer } from "node:stream/consumers";
 import { test } from "node:test";
 import { type DescMethodUnary, fromBinary, type MessageShape, toBinary } from "@bufbuild/protobuf";
 import { AccessService } from "../../src/wire/gen/tailrace/v1/access_pb.ts";
+import { StreamService } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { backupScene, run } from "../support/backups.ts";
+import { startCli } from "../support/cli.ts";
 import { listen } from "../support/faulty-link.ts";
+import { until } from "../support/until.ts";
 import { restartingNode } from "./support.ts";
 
 const options = { timeout: 120_000 };
 const scene = backupScene();
 const source = restartingNode(scene.newPath());
 const target = restartingNode(scene.newPath());
+
+function follow(pattern: string, { from = source.url(), to = target.url() } = {}) {
+  const follower = startCli(to, ["copy", pattern, "--from", from, "--follow"]);
+  const endOf = (name: string) =>
+    target
+      .client()
+      .streams.getStream({ name })
+      .then(
+        ({ stream }) => stream?.highWatermark,
+        () => undefined,
+      );
+  return {
+    untilEnd: (name: string, end: bigint) => until(async () => (await endOf(name)) === end, follower.stderr),
+    untilPrints: (line: RegExp) => until(() => line.test(follower.stderr()), follower.stderr),
+    [Symbol.dispose]: () => follower.kill("SIGKILL"),
+  };
+}
 
 /** Another address of a node. It passes the responses of one RPC to `change`, which may also delay them. */
 async function relayTo<Method extends DescMethodUnary>(
@@ -65,4 +85,13 @@ test("the permissions are checked even if the source doesn't know its policy at 
   });
   const { code, stderr } = await run(target.url(), ["copy", "partly/*", "--from", starting.url]);
   assert.match(`${code} ${stderr}`, /^1 .*you may not read all of partly\/\* at the source/s);
+});
+
+test("a follower copies the last records after a lagging replica has described the stream", options, async () => {
+  await source.append("lagging/a", "a", "b");
+  using lagging = await relayTo(source.url(), StreamService.method.getStream, ({ stream }, index) => {
+    if (stream && index === 0) stream.highWatermark = 1n;
+  });
+  using follower = follow("lagging/*", { from: lagging.url });
+  await follower.untilEnd("lagging/a", 2n);
 });

@@ -93,13 +93,18 @@ async function release(target: Side, copies: readonly Fenced[], retries: Retries
 
 interface Job {
   readonly copy: StreamCopy;
-  /** The state of the source before the last try. */
-  version: string;
+  /** The state of the source at the last try. */
+  tried?: SourceState;
   sourceEnd: bigint;
   running?: Promise<void> | undefined;
   /** Whether the last list of the target had the stream. */
   hadTarget?: boolean;
   stopped?: { readonly message: string; readonly atMs: number } | undefined;
+}
+
+interface SourceState {
+  readonly content: string;
+  readonly keptUntilS: bigint | undefined;
 }
 
 class Run {
@@ -225,25 +230,13 @@ class Run {
   }
 
   #startIfChanged(stream: Stream): void {
-    const { name, id, highWatermark, closed, snapshot, keptUntil, state } = stream;
-    const job = this.#jobs.get(name) ?? { copy: new StreamCopy(this.#context, name), version: "", sourceEnd: 0n };
+    const { name, highWatermark, state } = stream;
+    const job = this.#jobs.get(name) ?? { copy: new StreamCopy(this.#context, name), sourceEnd: 0n };
     this.#jobs.set(name, job);
     if (this.#context.follows && state === StreamState.UNAVAILABLE) return;
     job.sourceEnd = highWatermark;
-    // A try of a stopped stream may itself move `keptUntil`.
-    const content = [
-      id,
-      originOf(stream).branchedMicros,
-      highWatermark,
-      closed,
-      snapshot?.offset,
-      snapshot?.hash,
-    ].join();
-    const version = `${content} ${keptUntil?.seconds}`;
-    const waits =
-      job.stopped && (job.version.startsWith(`${content} `) || performance.now() < job.stopped.atMs + stoppedRetryMs);
-    if (job.running || waits || job.version === version) return;
-    job.version = version;
+    if (job.running || !isDue(job, stream)) return;
+    job.tried = stateOf(stream);
     job.running = this.#catchUp(job)
       .catch(this.#fail)
       .finally(() => {
@@ -254,7 +247,8 @@ class Run {
   async #catchUp(job: Job): Promise<void> {
     const { copy } = job;
     try {
-      await this.#retries.run(() => copy.catchUp(), { progress: () => copy.end });
+      // The replica that describes the stream may lag behind the one that has listed it.
+      job.tried = stateOf(await this.#retries.run(() => copy.catchUp(), { progress: () => copy.end }));
       if (job.stopped) notice(`copying "${copy.name}" again`);
       job.stopped = undefined;
     } catch (error) {
@@ -284,6 +278,19 @@ class Run {
     const streams = `${formatCount(total - behind.length - stopped)} of ${counted(total, "stream")} up to date`;
     return `copied ${this.#amount()}, up to ${formatCount(left)} to go: ${streams}${stopped > 0 ? `, ${formatCount(stopped)} stopped` : ""}`;
   }
+}
+
+function isDue({ tried, stopped }: Job, stream: Stream): boolean {
+  const { content, keptUntilS } = stateOf(stream);
+  if (!stopped) return content !== tried?.content || keptUntilS !== tried.keptUntilS;
+  // A try of a stopped stream may itself move `keptUntil`.
+  return content !== tried?.content && performance.now() >= stopped.atMs + stoppedRetryMs;
+}
+
+function stateOf(stream: Stream): SourceState {
+  const { id, highWatermark, closed, snapshot, keptUntil } = stream;
+  const parts = [id, originOf(stream).branchedMicros, highWatermark, closed, snapshot?.offset, snapshot?.hash];
+  return { content: parts.join(), keptUntilS: keptUntil?.seconds };
 }
 
 /** Whether the other streams would fail in the same way. */

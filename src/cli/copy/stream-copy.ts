@@ -39,15 +39,15 @@ export class StreamCopy {
     return this.#target?.stream;
   }
 
-  /** Copies what the source has now. @throws {CommandError} */
-  async catchUp(): Promise<void> {
+  /** Copies what the source has now, and returns its description. @throws {CommandError} */
+  async catchUp(): Promise<Stream> {
     const { source: side, follows } = this.#context;
     const known = this.#target;
     this.#target = undefined;
     const source = await (follows ? side.describe(this.name) : side.describeLatest(this.name));
     const isKnown = known !== undefined && mayContinue(known, source);
     const stream = isKnown ? known.stream : await openTarget(this.#context, source);
-    if (stream === undefined) return;
+    if (stream === undefined) return source;
     const target = isKnown ? known : { stream, digest: new Uint8Array(0) };
     const start = stream.highWatermark;
     this.end = start;
@@ -65,6 +65,7 @@ export class StreamCopy {
     if (stream.closed && !source.closed && !follows)
       throw new CommandError(`the target is closed, but the source is not. ${deleteHint}.`);
     this.#target = target;
+    return source;
   }
 
   /** Saves the snapshot as soon as its records are there. Later, the target's retention may have passed it. */

@@ -95,3 +95,14 @@ test("a follower copies the last records after a lagging replica has described t
   using follower = follow("lagging/*", { from: lagging.url });
   await follower.untilEnd("lagging/a", 2n);
 });
+
+test("a follower tries a stopped stream again, though its source stays the same", options, async () => {
+  const setMax = (maxStreams: bigint) => target.client().streams.setQuota({ quota: { prefix: "full/", maxStreams } });
+  await setMax(1n);
+  await target.append("full/own", "a");
+  await source.append("full/a", "a");
+  using follower = follow("full/*");
+  await follower.untilPrints(/cannot copy "full\/a": .*quota/);
+  await setMax(2n);
+  await follower.untilEnd("full/a", 1n);
+});

@@ -40,8 +40,8 @@ const jobsMax = 10_000;
 const pollMinMs = 1_000;
 const pollMaxMs = 10_000;
 const targetListEveryMs = 5_000;
-/** A follower tries a stopped stream again if its source has changed, but at most this often. */
-const stoppedRetryMs = 10_000;
+/** A follower tries a stopped stream again after pauses that double up to this length. */
+const stoppedPauseMaxMs = 300_000;
 /** A failed try keeps its slot for this long, which limits the calls to a cluster that is down. */
 const failedTryMinMs = 100;
 const outageNoticeEveryMs = 30_000;
@@ -99,7 +99,7 @@ interface Job {
   running?: Promise<void> | undefined;
   /** Whether the last list of the target had the stream. */
   hadTarget?: boolean;
-  stopped?: { readonly message: string; readonly atMs: number } | undefined;
+  stopped?: { readonly message: string; readonly sinceMs: number; readonly retryAtMs: number } | undefined;
 }
 
 interface SourceState {
@@ -260,7 +260,9 @@ class Run {
         return void this.#jobs.delete(copy.name);
       }
       if (job.stopped?.message !== message) notice(message);
-      job.stopped = { message, atMs: performance.now() };
+      const nowMs = performance.now();
+      const sinceMs = job.stopped?.sinceMs ?? nowMs;
+      job.stopped = { message, sinceMs, retryAtMs: nowMs + Math.min(nowMs - sinceMs, stoppedPauseMaxMs) };
     }
   }
 
@@ -280,11 +282,12 @@ class Run {
   }
 }
 
-function isDue({ tried, stopped }: Job, stream: Stream): boolean {
+function isDue({ tried, stopped, hadTarget }: Job, stream: Stream): boolean {
   const { content, keptUntilS } = stateOf(stream);
   if (!stopped) return content !== tried?.content || keptUntilS !== tried.keptUntilS;
-  // A try of a stopped stream may itself move `keptUntil`.
-  return content !== tried?.content && performance.now() >= stopped.atMs + stoppedRetryMs;
+  // With a target, a try may read the source. Repeated tries would keep an idle stream from expiring.
+  if (content === tried?.content && stream.settings?.idleTtlS && hadTarget !== false) return false;
+  return performance.now() >= stopped.retryAtMs;
 }
 
 function stateOf(stream: Stream): SourceState {

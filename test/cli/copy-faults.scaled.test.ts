@@ -106,3 +106,16 @@ test("a follower tries a stopped stream again, though its source stays the same"
   await setMax(2n);
   await follower.untilEnd("full/a", 1n);
 });
+
+test("a follower copies while it waits for a list of the target", options, async () => {
+  await source.append("listed/a", "a");
+  const listing = Promise.withResolvers<void>();
+  using slow = await relayTo(target.url(), StreamService.method.listStreams, () => {
+    listing.resolve();
+    return new Promise(() => {});
+  });
+  using follower = follow("listed/*", { to: slow.url });
+  await listing.promise;
+  await source.append("listed/a", "b");
+  await follower.untilEnd("listed/a", 2n);
+});

@@ -39,7 +39,8 @@ const streamsAtOnce = 16;
 const jobsMax = 10_000;
 const pollMinMs = 1_000;
 const pollMaxMs = 10_000;
-const targetListEveryMs = 5_000;
+/** A list makes the target load its streams, and only finds deleted copies. So it gets one page in this time. */
+const targetPageEveryMs = 5_000;
 /** A follower tries a stopped stream again after pauses that double up to this length. */
 const stoppedPauseMaxMs = 300_000;
 /** A failed try keeps its slot for this long, which limits the calls to a cluster that is down. */
@@ -76,9 +77,12 @@ export async function copy(pattern: string, options: CopyOptions): Promise<numbe
 type Fenced = Pick<Stream, "name" | "id">;
 
 /** A failed page is retried by itself, so that a long list needn't start again. */
-async function* listed(side: Side, pattern: string, retries: Retries): AsyncGenerator<Stream[]> {
+async function* listed(side: Side, pattern: string, retries: Retries, pauseMs = 0): AsyncGenerator<Stream[]> {
   const page = (token: string) => retries.run(() => side.list(pattern, token), { isUrgent: true });
-  for await (const { streams } of pagesOf(page)) yield streams;
+  for await (const { streams, nextPageToken } of pagesOf(page)) {
+    yield streams;
+    if (pauseMs > 0 && nextPageToken !== "") await pause(pauseMs, retries.ended);
+  }
 }
 
 async function release(target: Side, copies: readonly Fenced[], retries: Retries): Promise<void> {
@@ -115,7 +119,6 @@ class Run {
   readonly #jobs = new Map<string, Job>();
   /** What remains of the jobs that a single pass has finished. */
   readonly #ended = { complete: 0, failed: 0, fenced: [] as Fenced[] };
-  #targetListedAtMs = Number.NEGATIVE_INFINITY;
   /** Ends the whole command. */
   #fail: (error: unknown) => void = () => {};
 
@@ -148,6 +151,7 @@ class Run {
     await new Promise<void>((resolve, reject) => {
       this.#fail = reject;
       this.#copyAll().then(resolve, reject);
+      if (follows) this.#watchTarget().catch(reject);
     }).finally(() => clearInterval(timer));
 
     const { complete, failed, fenced } = this.#ended;
@@ -175,7 +179,6 @@ class Run {
     }
     for (let isFirst = true; !this.#retries.ended.aborted; isFirst = false) {
       const beganMs = performance.now();
-      if (follows) await this.#forgetDeletedCopies();
       const names = new Set<string>();
       let count = 0;
       for await (const streams of listed(source, this.#pattern, this.#retries)) {
@@ -210,20 +213,26 @@ class Run {
   }
 
   /** Otherwise a copy that was deleted at the target would be missing until its source changes. */
-  async #forgetDeletedCopies(): Promise<void> {
-    if (performance.now() < this.#targetListedAtMs + targetListEveryMs) return;
-    const idle = [...this.#jobs.values()].filter(({ running }) => !running);
-    if (idle.length === 0) return;
+  async #watchTarget(): Promise<void> {
+    const { ended } = this.#retries;
+    while (!ended.aborted) {
+      const idle = [...this.#jobs.values()].filter(({ running }) => !running);
+      if (idle.length > 0) await this.#forgetDeletedCopies(idle);
+      await pause(idle.length > 0 ? targetPageEveryMs : pollMinMs, ended);
+    }
+  }
+
+  async #forgetDeletedCopies(idle: readonly Job[]): Promise<void> {
     const names = new Set<string>();
     try {
-      for await (const streams of listed(this.#context.target, this.#pattern, this.#retries))
+      for await (const streams of listed(this.#context.target, this.#pattern, this.#retries, targetPageEveryMs))
         for (const { name } of streams) names.add(name);
     } catch (error) {
       if (!hasReason(error, "STREAM_NOT_FOUND")) throw error;
     }
-    this.#targetListedAtMs = performance.now();
     for (const job of idle) {
       const { name, target } = job.copy;
+      if (job.running || this.#jobs.get(name) !== job) continue;
       if (!names.has(name) && (target !== undefined || job.hadTarget)) this.#jobs.delete(name);
       job.hadTarget = names.has(name);
     }

@@ -119,3 +119,13 @@ test("a follower copies while it waits for a list of the target", options, async
   await source.append("listed/a", "b");
   await follower.untilEnd("listed/a", 2n);
 });
+
+test("a retention that has changed since the first copy is reported", options, async () => {
+  const { streams } = source.client();
+  await streams.createStream({ name: "kept", settings: { retentionAgeS: 3_600n } });
+  await source.append("kept", "a");
+  using follower = follow("kept");
+  await follower.untilEnd("kept", 1n);
+  await streams.updateStream({ name: "kept", settings: { retentionAgeS: 86_400n } });
+  await follower.untilPrints(/the copy of "kept" has another retention_age_s/);
+});

@@ -300,8 +300,9 @@ function isDue({ tried, stopped, hadTarget }: Job, stream: Stream): boolean {
 }
 
 function stateOf(stream: Stream): SourceState {
-  const { id, highWatermark, closed, snapshot, keptUntil } = stream;
-  const parts = [id, originOf(stream).branchedMicros, highWatermark, closed, snapshot?.offset, snapshot?.hash];
+  const { id, highWatermark, closed, snapshot, settingsVersion, keptUntil } = stream;
+  const { branchedMicros } = originOf(stream);
+  const parts = [id, branchedMicros, highWatermark, closed, snapshot?.offset, snapshot?.hash, settingsVersion];
   return { content: parts.join(), keptUntilS: keptUntil?.seconds };
 }
 

@@ -20,6 +20,8 @@ interface Target {
   readonly stream: Stream;
   /** The source's digest at the target's end. Empty until the first read. */
   digest: Uint8Array;
+  /** That of the source, when `openTarget` compared the settings. */
+  readonly settingsVersion: bigint;
 }
 
 export class StreamCopy {
@@ -48,7 +50,7 @@ export class StreamCopy {
     const isKnown = known !== undefined && mayContinue(known, source);
     const stream = isKnown ? known.stream : await openTarget(this.#context, source);
     if (stream === undefined) return source;
-    const target = isKnown ? known : { stream, digest: new Uint8Array(0) };
+    const target = isKnown ? known : { stream, digest: new Uint8Array(0), settingsVersion: source.settingsVersion };
     const start = stream.highWatermark;
     this.end = start;
     try {
@@ -149,9 +151,9 @@ export class StreamCopy {
 }
 
 /** Without a digest, new records must wait until `openTarget` has compared the two streams. */
-function mayContinue({ stream, digest }: Target, source: Stream): boolean {
+function mayContinue({ stream, digest, settingsVersion }: Target, source: Stream): boolean {
   const isChecked = digest.length > 0 || source.highWatermark <= stream.highWatermark;
-  return isChecked && sameBytes(stream.fence, fenceOf(originOf(source)));
+  return isChecked && settingsVersion === source.settingsVersion && sameBytes(stream.fence, fenceOf(originOf(source)));
 }
 
 /** A proxy's limit on bodies has no detail. */

@@ -43,7 +43,8 @@ export async function openTarget(context: CopyContext, source: Stream): Promise<
     throw new CommandError(
       `the target begins at offset ${target.logStart}, the source at ${source.logStart}. ${deleteHint}.`,
     );
-  } else compareSettings(context, source, target);
+  }
+  compareSettings(context, source, target);
 
   // A follower must not read an idle stream. Its records are compared when it has new ones.
   const isIdle = context.follows && source.highWatermark <= target.highWatermark;

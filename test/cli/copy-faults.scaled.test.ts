@@ -5,10 +5,12 @@ import { buffer } from "node:stream/consumers";
 import { test } from "node:test";
 import { type DescMethodUnary, fromBinary, type MessageShape, toBinary } from "@bufbuild/protobuf";
 import { AccessService } from "../../src/wire/gen/tailrace/v1/access_pb.ts";
-import { StreamService } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
+import { LogService } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
+import { StreamService, StreamState } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { backupScene, run } from "../support/backups.ts";
 import { startCli } from "../support/cli.ts";
 import { listen } from "../support/faulty-link.ts";
+import { longTest } from "../support/long.ts";
 import { until } from "../support/until.ts";
 import { restartingNode } from "./support.ts";
 
@@ -128,4 +130,27 @@ test("a retention that has changed since the first copy is reported", options, a
   await follower.untilEnd("kept", 1n);
   await streams.updateStream({ name: "kept", settings: { retentionAgeS: 86_400n } });
   await follower.untilPrints(/the copy of "kept" has another retention_age_s/);
+});
+
+test("the progress counts the records that are left, and the streams in each state", options, async () => {
+  for (const name of ["shown/done", "shown/taken"]) await source.append(name, "a");
+  await source.append("shown/slow", "a", "b", "c");
+  await target.append("shown/taken", "b");
+  const shown = Promise.withResolvers<void>();
+  using slow = await relayTo(source.url(), LogService.method.read, ({ batches, highWatermark }) =>
+    batches.length > 0 && highWatermark === 3n ? shown.promise : undefined,
+  );
+  const { stderr, ended } = startCli(target.url(), ["copy", "shown/*", "--from", slow.url]);
+  const line = /^tailrace: copied 1 record \(\d+ B\), up to 3 to go: 1 of 3 streams up to date, 1 stopped$/m;
+  await until(() => line.test(stderr()), stderr).finally(shown.resolve);
+  assert.match((await ended).stdout.toString(), /^copied 4 records .*: 2 streams complete/);
+});
+
+longTest("a follower doesn't count an unavailable stream as up to date", options, async () => {
+  for (const name of ["some/lost", "some/served"]) await source.append(name, "a");
+  using partial = await relayTo(source.url(), StreamService.method.listStreams, ({ streams: [lost] }) => {
+    if (lost) lost.state = StreamState.UNAVAILABLE;
+  });
+  using follower = follow("some/*", { from: partial.url });
+  await follower.untilPrints(/copied 1 record .* 1 of 2 streams up to date/);
 });

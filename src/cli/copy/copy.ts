@@ -101,6 +101,8 @@ interface Job {
   tried?: SourceState;
   sourceEnd: bigint;
   running?: Promise<void> | undefined;
+  /** The last list of the source could not describe the stream. A follower then waits. */
+  isUnavailable?: boolean;
   /** Whether the last list of the target had the stream. */
   hadTarget?: boolean;
   stopped?: { readonly message: string; readonly sinceMs: number; readonly retryAtMs: number } | undefined;
@@ -242,7 +244,8 @@ class Run {
     const { name, highWatermark, state } = stream;
     const job = this.#jobs.get(name) ?? { copy: new StreamCopy(this.#context, name), sourceEnd: 0n };
     this.#jobs.set(name, job);
-    if (this.#context.follows && state === StreamState.UNAVAILABLE) return;
+    job.isUnavailable = this.#context.follows && state === StreamState.UNAVAILABLE;
+    if (job.isUnavailable) return;
     job.sourceEnd = highWatermark;
     if (job.running || !isDue(job, stream)) return;
     job.tried = stateOf(stream);
@@ -282,7 +285,7 @@ class Run {
 
   #progress(): string {
     const jobs = [...this.#jobs.values()];
-    const behind = jobs.filter(({ running, stopped }) => running && !stopped);
+    const behind = jobs.filter(({ running, isUnavailable, stopped }) => (running || isUnavailable) && !stopped);
     const left = behind.reduce((sum, { copy, sourceEnd }) => sum + Math.max(Number(sourceEnd - copy.end), 0), 0);
     const { complete, failed } = this.#ended;
     const [total, stopped] = [jobs.length + complete + failed, failed + jobs.filter((job) => job.stopped).length];

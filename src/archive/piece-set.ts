@@ -1,3 +1,4 @@
+import { countBelow } from "../base/binary-search.ts";
 import { keyOf, type Piece } from "./pieces.ts";
 
 /** Pieces by their stream and their first index. A store may have a million streams, or one with a million pieces. */
@@ -53,11 +54,5 @@ function isSame(a: Piece, b: Piece): boolean {
 }
 
 function firstFrom(pieces: readonly Piece[], startIndex: number): number {
-  let [low, high] = [0, pieces.length];
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if ((pieces[middle]?.startIndex ?? 0) < startIndex) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return countBelow(pieces.length, (at) => (pieces[at]?.startIndex ?? 0) < startIndex);
 }

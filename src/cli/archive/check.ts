@@ -15,7 +15,7 @@ import { requestMessage } from "../common/failure.ts";
 import { notice } from "../common/notice.ts";
 import { onOneLine } from "../common/one-line.ts";
 import { printResult } from "../common/output.ts";
-import { loggedProgress, openBar } from "../common/progress.ts";
+import { loggedProgress, openBar, type Progress } from "../common/progress.ts";
 import { exitOnSignals } from "../common/stop-signal.ts";
 import { withArchive } from "./call.ts";
 import { type ReportedRun, reportStranded } from "./stranded.ts";
@@ -87,11 +87,16 @@ export function checkArchive(
   });
 }
 
-async function* targetsOf(client: Client, names: readonly string[]): AsyncIterable<Target> {
-  for (const name of new Set(names)) yield { name, id: undefined, bytes: 0n };
-  if (names.length > 0) return;
-  // Among a million streams, many minutes may pass between two archived ones.
-  const progress = loggedProgress(systemClock, notice);
+function targetsOf(client: Client, names: readonly string[]): Iterable<Target> | AsyncIterable<Target> {
+  if (names.length === 0) return archivedStreams(client, loggedProgress(systemClock, notice));
+  return [...new Set(names)].map((name) => ({ name, id: undefined, bytes: 0n }));
+}
+
+/** Shows its progress, because among a million streams, many minutes may pass between two archived ones. */
+export async function* archivedStreams(
+  client: Pick<Client, "listArchivedStreams">,
+  progress: Progress,
+): AsyncIterable<Target> {
   const countPage = progress.step("checked pages of the list of streams");
   try {
     for await (const { streams } of pagesOf((pageToken) => retried(() => client.listArchivedStreams({ pageToken })))) {

@@ -534,3 +534,24 @@ scenario("a repaired only voter does without an observer that a recovery names",
   await assertHas(stage, "s", 5);
   observer.switchOn();
 });
+
+scenario("the status says how to go on if a running node finds its catalogue corrupt", {}, async (stage) => {
+  const { operator, scene } = stage;
+  const voter = scene.cluster.machineOf("a");
+  await fill(stage, "s", 3, { bytes: largeBytes });
+  // A repair of the journal moves the catalogue to a segment.
+  await crash(voter);
+  zeroJournal(stage, voter);
+  await repairAndStart(stage, voter);
+  await operator.cure();
+  await flip(stage, voter, "_meta");
+  // The next pass of the scrub finds it.
+  await scene.world.sleep(35_000);
+
+  assert.match(
+    await statusText(stage),
+    /its catalogue is corrupt\. If this persists, restart the node: .* its log or that of a starting node says how to go on/,
+  );
+  await operator.cure();
+  await assertHas(stage, "s", 3);
+});

@@ -275,6 +275,20 @@ describe("files that change", () => {
     files.close();
   });
 
+  test("certificates are parsed once per change", async () => {
+    const { files, next, readAgain, replacePair } = await open("parsed");
+    const { validity, authorities } = files;
+    await readAgain();
+    assert.equal(files.validity, validity);
+    assert.equal(files.authorities, authorities);
+    assert.equal(files.serialNumber, new X509Certificate(certPem).serialNumber);
+    replacePair(next);
+    await readAgain();
+    assert.notEqual(files.validity, validity);
+    assert.equal(files.serialNumber, new X509Certificate(next.certificate).serialNumber);
+    files.close();
+  });
+
   test("temporarily missing files are reported once", async () => {
     const { files, reported, paths, readAgain } = await open("gone");
     fs.renameSync(paths.cert, `${paths.cert}.old`);

@@ -36,6 +36,13 @@ export interface Validity {
   readonly endMs: number;
 }
 
+/** Parsing a certificate is slow, and every health request needs these values. So they are computed once per change. */
+interface ParsedCertificates {
+  readonly serialNumber: string;
+  readonly validity: Validity;
+  readonly authorities: readonly Validity[];
+}
+
 /** Ways in which a private key may have leaked. */
 export interface ExposedKeys {
   /** The key file is world-readable, and is on a writable volume, so an operator could fix its mode. */
@@ -68,6 +75,7 @@ export class TlsFiles {
   readonly #options: TlsFilesOptions;
   readonly #listeners = new Set<(changed: readonly string[]) => void>();
   #keys: TlsKeys;
+  #parsed: ParsedCertificates;
   #exposedKeys: ExposedKeys;
   #check: CertificateCheck = () => undefined;
   readonly #timer: Timer;
@@ -76,6 +84,7 @@ export class TlsFiles {
   private constructor(paths: TlsPaths, keys: TlsKeys, exposedKeys: ExposedKeys, options: TlsFilesOptions) {
     this.#paths = paths;
     this.#keys = keys;
+    this.#parsed = parseCertificates(keys);
     this.#exposedKeys = exposedKeys;
     this.#options = options;
     this.#timer = every(options.clock, readIntervalMs, () => this.#readAgain());
@@ -98,13 +107,18 @@ export class TlsFiles {
     return this.#paths;
   }
 
+  /** The certificate's serial number, in hexadecimal. */
+  get serialNumber(): string {
+    return this.#parsed.serialNumber;
+  }
+
   get validity(): Validity {
-    return validityOf(this.#keys.cert);
+    return this.#parsed.validity;
   }
 
   /** The validity of each trusted authority. */
   get authorities(): readonly Validity[] {
-    return authoritiesOf(this.#keys);
+    return this.#parsed.authorities;
   }
 
   /**
@@ -138,6 +152,7 @@ export class TlsFiles {
       this.#reported = "";
       if (changed.length === 0) return;
       this.#keys = keys;
+      this.#parsed = parseCertificates(keys);
       for (const listener of this.#listeners) listener(changed);
     } catch (error) {
       if (!(error instanceof TlsFileError)) throw error;
@@ -269,6 +284,11 @@ export async function readAuthorities(path: string): Promise<string> {
 
 function blocksIn(pem: string): readonly string[] {
   return pem.match(/-----BEGIN[^-]*-----[^-]*-----END[^-]*-----/g) ?? [];
+}
+
+function parseCertificates(keys: TlsKeys): ParsedCertificates {
+  const { serialNumber } = new X509Certificate(keys.cert);
+  return { serialNumber, validity: validityOf(keys.cert), authorities: authoritiesOf(keys) };
 }
 
 function authoritiesOf({ ca = "" }: TlsKeys): readonly Validity[] {

@@ -2,7 +2,6 @@
  * Reports the node's security problems to the operator: in the log, in `tailrace cluster status` and in metrics.
  * @module
  */
-import { X509Certificate } from "node:crypto";
 import type { Logger } from "pino";
 import type { Registry } from "prom-client";
 import type { JwtVerifier } from "../../../access/jwt.ts";
@@ -68,11 +67,10 @@ export class NodeSecurity {
 
   get report(): SecurityReport {
     const { clients, peers } = this.#options;
-    const cert = peers?.tls?.files.keys.cert;
     return {
       exposures: this.#exposures,
       notices: this.#notices,
-      peerSerialNumber: cert && serialNumberOf(new X509Certificate(cert).serialNumber),
+      peerSerialNumber: peers?.tls && serialNumberOf(peers.tls.files.serialNumber),
       takesClientCertificates: clients.tls?.files.keys.ca !== undefined,
     };
   }

@@ -255,7 +255,8 @@ const cases: readonly Case[] = [
     },
     expected: [
       "problem: 1,234 streams have no leader and can't be appended to: s0, s1, s2, s3, s4 and 1,229 more | " +
-        "Check again in a few seconds. If this persists, the nodes that have these streams can't reach each other, or their copies are corrupt " +
+        "Check again in a few seconds. If this persists, the nodes that have these streams lack CPU (see tailrace_event_loop_delay_seconds) " +
+        "or can't reach each other, or their copies are corrupt " +
         'or were repaired: "tailrace cluster recover" lists those streams, and changes nothing',
     ],
   },
@@ -455,7 +456,8 @@ const cases: readonly Case[] = [
     cluster: { leaderless: 1n, leaderlessStreams: [{ name: "s", voters: [""] }] },
     expected: [
       "problem: 1 stream has no leader and can't be appended to: s | Check again in a few seconds. If this persists, the nodes that have " +
-        "these streams can't reach each other, or their copies are corrupt " +
+        "these streams lack CPU (see tailrace_event_loop_delay_seconds) " +
+        "or can't reach each other, or their copies are corrupt " +
         'or were repaired: "tailrace cluster recover" lists those streams, and changes nothing',
     ],
   },

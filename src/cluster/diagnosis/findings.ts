@@ -314,7 +314,8 @@ function leaderless(overview: Overview): Finding[] {
     return [problem([what, ...reasons].join(". "), steps.join(". "))];
   }
   const todo =
-    "Check again in a few seconds. If this persists, the nodes that have these streams can't reach each other, or their copies are corrupt " +
+    "Check again in a few seconds. If this persists, the nodes that have these streams lack CPU (see tailrace_event_loop_delay_seconds) " +
+    "or can't reach each other, or their copies are corrupt " +
     'or were repaired: "tailrace cluster recover" lists those streams, and changes nothing';
   return [problem(what, hasMajority(overview) ? todo : majorityFirst)];
 }

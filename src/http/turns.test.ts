@@ -197,3 +197,12 @@ test("a user's large appends that arrive together wait for one rest each", async
   assert.ok(second instanceof Promise);
   await second;
 });
+
+test("a user whose share has paid for its use is forgotten", async () => {
+  const { turns, step } = newThread();
+  for (let at = 0; at < 200; at++) {
+    turns.caused(takerOf(`user ${at}`, { isUser: true }), 128 << 10);
+    await step("backend", 1);
+  }
+  assert.ok(turns.billedCount > 0 && turns.billedCount < 50, `${turns.billedCount}`);
+});

@@ -12,6 +12,7 @@
 
 import { nextTick } from "node:process";
 import { setNewest } from "../base/bounded-map.ts";
+import { RecentValues } from "../base/recent-values.ts";
 import type { EventLoop, Timer } from "../host/clock.ts";
 import type { Limits } from "../model/limits.ts";
 import type { Lane } from "../model/turn-lane.ts";
@@ -86,7 +87,7 @@ export class Turns {
   /** The first account is served next. */
   readonly #waiting = new Map<Account, Waiters>();
   /** By lane and user: when its share will have paid for the time that it has used. */
-  readonly #paidAtMs = new Map<string, number>();
+  readonly #paidAtMs = new RecentValues<number>(usersMax);
   /** When the latest users had a round. */
   readonly #servedAtMs = new Map<string, number>();
   /** Undefined between rounds. */
@@ -103,6 +104,11 @@ export class Turns {
     this.#userShare =
       clientShareMaxPercent < 100 ? (measuredPart * clientShareMaxPercent) / 100 : Number.POSITIVE_INFINITY;
     this.#clock = clock;
+  }
+
+  /** The number of users whose use is remembered, counted per lane. */
+  get billedCount(): number {
+    return this.#paidAtMs.size;
   }
 
   /**
@@ -218,7 +224,8 @@ export class Turns {
 
   #bill(key: string, usedMs: number, nowMs: number): void {
     const paidAtMs = Math.max(this.#paidAtMs.get(key) ?? 0, nowMs) + usedMs / this.#userShare;
-    setNewest(this.#paidAtMs, key, Math.min(paidAtMs, nowMs + userBurstMs / this.#userShare + restMaxMs), usersMax);
+    this.#paidAtMs.sweep((atMs) => atMs <= nowMs);
+    this.#paidAtMs.set(key, Math.min(paidAtMs, nowMs + userBurstMs / this.#userShare + restMaxMs));
   }
 
   #mayRun(account: Account, nowMs: number): boolean {

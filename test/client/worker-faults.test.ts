@@ -7,6 +7,7 @@ import { after, before, type TestContext, test } from "node:test";
 import { Code, ConnectError, type Transport } from "@connectrpc/connect";
 import { connect, RequestError, type Tailrace, text, WorkError } from "../../src/client/index.ts";
 import { createFetchTransport } from "../../src/client/transport/fetch-transport.ts";
+import { ErrorDetailSchema } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { startTestNode, type TestNode } from "../protocols/support/test-node.ts";
 import { ServerProcess, startNode } from "../support/node-process.ts";
 import { runtimeCommand } from "../support/runtime.ts";
@@ -191,6 +192,24 @@ test("a record that crashes its worker goes to the dead letters alone", { timeou
   const values: string[] = [];
   for await (const { value } of dead.read()) values.push(value);
   assert.deepEqual(values, ["4"]);
+});
+
+test("a worker outlasts a call whose deadline the node notices first", { timeout }, async () => {
+  await tailrace.stream("slow-node").create();
+  const real = createFetchTransport({ baseUrl: node.url });
+  let receives = 0;
+  const unary: Transport["unary"] = async (method, ...rest) => {
+    if (method.name === "ReceiveRecords" && ++receives === 2) {
+      await streamOf("slow-node", 1);
+      const details = [{ desc: ErrorDetailSchema, value: {} }];
+      throw new ConnectError("The deadline of the call expired", Code.DeadlineExceeded, undefined, details);
+    }
+    return await real.unary(method, ...rest);
+  };
+  await using client = connect(node.url, { transport: { unary, stream: (...call) => real.stream(...call) } });
+  const stop = new AbortController();
+  await client.stream("slow-node").work(group, () => stop.abort(), { signal: stop.signal });
+  assert.ok(receives > 2);
 });
 
 test("at the deadline of a stop, a hanging handler is aborted, and its record doesn't count as failed", {

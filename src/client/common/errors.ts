@@ -101,13 +101,14 @@ export class RequestError extends Error {
   }
 
   /**
-   * Whether the failure is transient: the connection failed, or the node was not ready. A TLS mismatch between client
-   * and node is not transient.
+   * Whether the failure is transient: the connection failed, the call timed out, or the node was not ready. A TLS mismatch
+   * between client and node is not transient.
    */
   get isPassing(): boolean {
     if (marksOf(this).firstContact === "mismatch") return false;
     if (this.kind === "unreachable") return !tlsOf(this)?.isPermanent;
-    if (this.kind === "lost") return true;
+    // The client and the node both watch a deadline, and either may notice first.
+    if (this.kind === "lost" || this.code === Code.DeadlineExceeded) return true;
     // NOT_LEADER is permanent, because this request forbids forwarding. The detail names the leader.
     return this.code === Code.Unavailable && this.detail?.reason !== Reason.NOT_LEADER;
   }

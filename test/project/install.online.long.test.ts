@@ -53,10 +53,10 @@ for (const npm of ["11", "12"]) {
       run(tools, `npm install npm@${npm} pnpm@12`);
     });
 
-    test("a clean clone builds with no warning but the AI SDK's, and its command starts", options, () => {
+    test("a clean clone builds without a warning, and its command starts", options, () => {
       run(root, "git clone --quiet . CHECKOUT");
       const [build = "", ...others] = commandLinesOf(page);
-      assert.doesNotMatch(run(checkout, build), /EBADENGINE +package: '(?!ai@|@ai-sdk\/)|install-scripts|allowScripts/);
+      assert.doesNotMatch(run(checkout, build), /EBADENGINE|install-scripts|allowScripts/);
       for (const line of others) run(checkout, line);
       assert.ok(run(checkout, "npm run -s tailrace -- --version").includes(version));
       assert.equal(run(tools, "bin/tailrace --version"), `${version}\n`);

@@ -54,7 +54,7 @@ export class Ticks {
   }
 }
 
-export const ticks: Ticks = new Ticks();
+export const ticks: Ticks = /* @__PURE__ */ new Ticks();
 
 /** The requests of a Worker can't share a timer, and its writers wait longer anyway. */
 export function usesTicks({ batchIntervalMs }: { readonly batchIntervalMs?: number | undefined }): boolean {

@@ -3,24 +3,18 @@
  * This module adds what the rest of the client expects of a transport: tokens, and calls that end with their reader.
  * @module
  */
-import { Code, ConnectError, type Transport } from "@connectrpc/connect";
+import { ConnectError, type Transport } from "@connectrpc/connect";
 import { compressionGzip, createGrpcTransport } from "@connectrpc/connect-node";
 import { sendPipelined } from "./append/pipelined-sender.ts";
 import { marked } from "./common/errors.ts";
 import type { Http } from "./page-client.ts";
+import { withBearer } from "./transport/bearer.ts";
 import { type Certificates, renewable } from "./transport/certificates.ts";
-import {
-  askForGzip,
-  CallLimit,
-  failureOf,
-  isRenewable,
-  messageMaxBytes,
-  wrongServerStatus,
-} from "./transport/fetch-transport.ts";
+import { askForGzip, CallLimit, failureOf, messageMaxBytes, wrongServerStatus } from "./transport/fetch-transport.ts";
 import { GrpcConnection } from "./transport/grpc-connection.ts";
 import { trackCalls } from "./transport/open-calls.ts";
 import { renewedAfterFreeze } from "./transport/thaw.ts";
-import type { CallToken, Tokens } from "./transport/tokens.ts";
+import type { Tokens } from "./transport/tokens.ts";
 
 export type { Certificates };
 
@@ -40,45 +34,26 @@ export function grpc(certificates: Certificates | (() => Certificates) = {}): Ht
 }
 
 function transportTo(baseUrl: string, connection: GrpcConnection, tokens: Tokens | undefined): Transport {
-  const transport = createGrpcTransport({
+  const plain = createGrpcTransport({
     baseUrl,
     sessionManager: connection,
     readMaxBytes: messageMaxBytes,
     acceptCompression: [compressionGzip],
   });
+  const transport = withBearer(plain, tokens);
   const beginCall = trackCalls(() => connection.close());
-  /** Tells the token if the node has rejected it, so that the next call gets a new one. */
-  const noteRejection = (error: unknown, chosen: CallToken | undefined, bearer: string | undefined) => {
-    if (bearer !== undefined && ConnectError.from(error).code === Code.Unauthenticated) chosen?.token.reject(bearer);
-  };
-  const withToken = async <T>(
-    chosen: CallToken | undefined,
-    header: HeadersInit | undefined,
-    send: (headers: Headers) => Promise<T>,
-  ) => {
-    const bearer = await chosen?.bearer();
-    const headers = new Headers(header);
-    if (bearer !== undefined) headers.set("authorization", `Bearer ${bearer}`);
-    try {
-      return { response: await send(headers), bearer };
-    } catch (error) {
-      noteRejection(error, chosen, bearer);
-      throw explained(baseUrl, error);
-    }
-  };
+  const explain = (error: unknown) => Promise.reject(explained(baseUrl, error));
 
   return {
     async unary(method, signal, timeoutMs, header, input, context) {
-      const chosen = tokens?.of(context);
       const limit = new CallLimit(signal, timeoutMs);
       const endCall = beginCall();
-      const send = () =>
-        withToken(chosen, header, (headers) =>
-          transport.unary(method, limit.signal, timeoutMs, askForGzip(method.name, headers), input),
-        );
-      const sendAgain = (error: unknown) => (isRenewable(error, chosen?.token) ? send() : Promise.reject(error));
+      const send = () => {
+        const headers = askForGzip(method.name, new Headers(header));
+        return transport.unary(method, limit.signal, timeoutMs, headers, input, context).catch(explain);
+      };
       try {
-        return (await limit.run(() => send().catch(sendAgain))).response;
+        return await limit.run(send);
       } finally {
         limit.end();
         endCall();
@@ -86,7 +61,6 @@ function transportTo(baseUrl: string, connection: GrpcConnection, tokens: Tokens
     },
 
     async stream(method, signal, timeoutMs, header, input, context) {
-      const chosen = tokens?.of(context);
       const limit = new CallLimit(signal, timeoutMs);
       // Every way in which the call ends aborts this controller, which closes the stream and releases the connection.
       const call = new AbortController();
@@ -96,9 +70,8 @@ function transportTo(baseUrl: string, connection: GrpcConnection, tokens: Tokens
       };
       call.signal.addEventListener("abort", beginCall());
       limit.signal.addEventListener("abort", end);
-      const open = () =>
-        withToken(chosen, header, (headers) => transport.stream(method, call.signal, timeoutMs, headers, input));
-      const { response, bearer } = await limit.run(open).catch((error) => {
+      const open = () => transport.stream(method, call.signal, timeoutMs, header, input, context).catch(explain);
+      const response = await limit.run(open).catch((error) => {
         end();
         throw error;
       });
@@ -106,7 +79,6 @@ function transportTo(baseUrl: string, connection: GrpcConnection, tokens: Tokens
         try {
           yield* response.message;
         } catch (error) {
-          noteRejection(error, chosen, bearer);
           throw failureOf(error, limit.signal);
         } finally {
           end();

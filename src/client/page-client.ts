@@ -16,6 +16,7 @@ import { type ListOptions, listPage, type StreamList } from "./list.ts";
 import { SharedTails } from "./read/shared-tails.ts";
 import { type StreamOptions, settingsOf } from "./settings.ts";
 import { PageStream, type StreamContext } from "./stream.ts";
+import { withBearer } from "./transport/bearer.ts";
 import { ClusterTransport } from "./transport/cluster-transport.ts";
 import { type Connection, observed } from "./transport/connection.ts";
 import { withDetours } from "./transport/detour.ts";
@@ -42,9 +43,9 @@ export interface ConnectOptions {
    */
   readonly http?: Http | undefined;
   /**
-   * A custom transport, such as one from `@connectrpc/connect-node`. `token` and `http` then have no effect. Pass a
-   * function to create one transport for each node's address. If you pass a transport itself, all calls go to its
-   * address.
+   * A custom transport, such as one from `@connectrpc/connect-web`. It replaces `http`, and gets `token` as a header.
+   * Pass a function to create one transport for each node's address. If you pass a transport itself, all calls go to
+   * its address. Give `connect()` that address too: it decides whether the token may be sent.
    */
   readonly transport?: Transport | ((address: string) => Transport) | undefined;
   /** Retry for the usual minute even if no node has ever answered. By default, that counts as a wrong address after 5 s. */
@@ -92,17 +93,17 @@ export class PageClient {
   /** @throws {TypeError} The runtime lacks an API, or the connection would expose the token to others on the network. */
   constructor(address: Address | readonly Address[], options: ConnectOptions = {}) {
     checkApis("connect", ["AbortSignal.any", "AbortSignal.timeout", "URL.canParse", "crypto.getRandomValues"]);
-    const { http, region, resolver = clusterNodes, picker = nearest(region) } = options;
+    const { http, transport, region, resolver = clusterNodes, picker = nearest(region) } = options;
     const tokens = options.token === undefined ? undefined : new Tokens(options.token);
     this.#tokens = tokens;
-    this.#pipeline = options.transport === undefined ? http?.pipeline : undefined;
-    const {
-      transport = (baseUrl: string) =>
-        withDetours(
-          http?.transportTo(baseUrl, tokens) ?? createFetchTransport({ baseUrl, tokens }),
-          (context) => tokens?.of(context).token,
-        ),
-    } = options;
+    this.#pipeline = transport === undefined ? http?.pipeline : undefined;
+    const transportOf = (baseUrl: string) =>
+      typeof transport === "function"
+        ? withBearer(transport(baseUrl), tokens)
+        : withDetours(
+            http?.transportTo(baseUrl, tokens) ?? createFetchTransport({ baseUrl, tokens }),
+            (context) => tokens?.of(context).token,
+          );
     const addresses = [address].flat().map(String);
     const wrong = addresses.find((each) => !isHttp(each));
     if (wrong !== undefined) throw new TypeError(`"${wrong}" is not a URL that starts with http:// or https://`);
@@ -120,17 +121,17 @@ export class PageClient {
       !(isPublicPage && isLocal(found));
     const closed = this.closed;
     const routed =
-      typeof transport === "function"
-        ? new ClusterTransport({
+      typeof transport === "object"
+        ? withBearer(transport, tokens)
+        : new ClusterTransport({
             addresses,
-            transportOf: transport,
+            transportOf,
             mayCall,
             resolver,
             picker,
             closed,
-            judgesFirstContact: !options.transport && !options.waitForNode,
-          })
-        : transport;
+            judgesFirstContact: !transport && !options.waitForNode,
+          });
     const report = (connection: Connection) => {
       const isChange = connection.state !== this.#connection.state;
       this.#connection = connection;
@@ -138,8 +139,7 @@ export class PageClient {
       if (isChange) Promise.resolve(connection).then(options.onConnection).catch(console.error);
     };
     const reporting = observed(guarded(routed, addresses.join()), report, tokens);
-    this.#servicesFor = (request) =>
-      createClient((!options.transport && tokens?.wrap(reporting, request)) || reporting);
+    this.#servicesFor = (request) => createClient(tokens?.wrap(reporting, request) ?? reporting);
     this.services = this.#servicesFor();
     const groupOf = (stream: string) => (routed instanceof ClusterTransport ? routed.tailGroupOf(stream) : "");
     this.#tails = isPage() ? new SharedTails(this.#servicesFor, tokens, groupOf) : undefined;

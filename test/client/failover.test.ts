@@ -87,6 +87,7 @@ async function run([first = "", ...lines]: string[], domain: string): Promise<st
       },
     }),
     ...(words.includes("pings") && {
+      token: undefined,
       transport: (baseUrl: string) => createFetchTransport({ baseUrl, post: (...request) => network.post(...request) }),
     }),
   });

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { after, before, test } from "node:test";
+import { createGrpcWebTransport } from "@connectrpc/connect-web";
 import { grpc } from "../../src/client/grpc.ts";
 import { http2 } from "../../src/client/http2.ts";
 import * as library from "../../src/client/index.ts";
@@ -39,10 +40,16 @@ function narrowTokens(subject: string, lifetimeMs?: number) {
   return { asked, token };
 }
 
-for (const [user, http] of Object.entries({ fetch: undefined, http2: http2(), grpc: grpc() })) {
+const ways: Record<string, library.ConnectOptions> = {
+  fetch: {},
+  http2: { http: http2() },
+  grpc: { http: grpc() },
+  custom: { transport: (baseUrl) => createGrpcWebTransport({ baseUrl }) },
+};
+for (const [user, options] of Object.entries(ways)) {
   test(`${user}: each stream and prefix costs one token, whatever the call`, { timeout }, async () => {
     const { asked, token } = narrowTokens(user);
-    await using tailrace = connect(dev.urls, { token, http });
+    await using tailrace = connect(dev.urls, { ...options, token });
     await using app = asApp();
     const prefix = `users/${user}/`;
     const own = (name: string) => tailrace.stream(prefix + name, { codec: text });

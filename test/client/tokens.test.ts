@@ -1,8 +1,10 @@
 /** The client's token: either a string, or a function that is called again for a new token. */
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
+import { createContextKey, createContextValues, type Interceptor } from "@connectrpc/connect";
+import { createGrpcWebTransport } from "@connectrpc/connect-web";
 import { http2 } from "../../src/client/http2.ts";
-import { connect, RequestError, text } from "../../src/client/index.ts";
+import { atOffset, connect, RequestError, text } from "../../src/client/index.ts";
 import { systemClock } from "../../src/host/clock.ts";
 import { OpenCalls } from "../../src/server/service/auth/open-calls.ts";
 import { Permissions } from "../../src/server/service/auth/permissions.ts";
@@ -39,6 +41,42 @@ test("a function is asked for a token once, and again when a node rejects it", a
   await Promise.all(["1", "2", "3"].map((value) => stream.append(value)));
   await stream.append("4");
   assert.equal(asked, 2);
+});
+
+const grpcWeb = (baseUrl: string) => createGrpcWebTransport({ baseUrl });
+
+for (const [kind, transportOf] of Object.entries({ "a factory": () => grpcWeb, "a single one": grpcWeb })) {
+  test(`a custom transport sends the token, and renews a rejected one: ${kind}`, async () => {
+    const good = await tokenOf("ana");
+    // Discovery would meet the wrong token first.
+    const connectWith = (...tokens: string[]) =>
+      connect(node.url, { token: () => tokens.shift() ?? "", transport: transportOf(node.url), async *resolver() {} });
+    const name = `custom/${kind.replaceAll(" ", "-")}`;
+    await using writer = connectWith("wrong", good);
+    await writer.stream(name, { codec: text }).append("x");
+    await using reader = connectWith("wrong", good);
+    const tail = () => reader.services.log.tail({ streams: [{ stream: name, start: { at: atOffset(0) } }] });
+    await assert.rejects(tail()[Symbol.asyncIterator]().next(), { reason: "UNAUTHENTICATED" });
+    for await (const _ of tail()) break;
+    await using fixed = connect(node.url, { token: good, transport: transportOf(node.url) });
+    const records: string[] = [];
+    for await (const { value } of fixed.stream(name, { codec: text }).read()) records.push(value);
+    assert.deepEqual(records, ["x"]);
+  });
+}
+
+test("a custom transport may replace the token's header, and gets the caller's context", async () => {
+  const key = createContextKey("none");
+  const interceptor: Interceptor = (next) => (request) => {
+    request.header.set("authorization", `Bearer ${request.contextValues.get(key)}`);
+    return next(request);
+  };
+  const transport = createGrpcWebTransport({ baseUrl: node.url, interceptors: [interceptor] });
+  await using tailrace = connect(node.url, { token: () => "wrong", transport });
+  const options = { contextValues: createContextValues().set(key, await tokenOf("ana")) };
+  await tailrace.services.streams.createStream({ name: "own-header" }, options);
+  const streams = [{ stream: "own-header", start: { at: atOffset(0) } }];
+  for await (const _ of tailrace.services.log.tail({ streams }, options)) break;
 });
 
 test("a reader continues without a gap when its token expires", async () => {
@@ -130,13 +168,16 @@ test("pipelined appends fail if each new token is rejected, too", async () => {
 
 test("a token is not sent to another machine without TLS", () => {
   assert.throws(() => connect("http://log.example.com", { token: "t" }), /without TLS/);
+  assert.throws(() => connect("http://log.example.com", { token: "t", transport: grpcWeb }), /without TLS/);
   connect("https://log.example.com", { token: "t" });
 });
 
 test("a call can be aborted while the token function hangs", async () => {
-  const tailrace = connect(node.url, { token: () => new Promise<string>(() => {}) });
-  const reading = tailrace.stream("a").read({ signal: AbortSignal.timeout(50) });
-  assert.equal((await reading.next()).done, true);
+  for (const transport of [undefined, grpcWeb]) {
+    const tailrace = connect(node.url, { token: () => new Promise<string>(() => {}), transport });
+    const reading = tailrace.stream("a").read({ signal: AbortSignal.timeout(50) });
+    assert.equal((await reading.next()).done, true);
+  }
 });
 
 test("readers with a token for each stream continue when the node ends their tails", { timeout: 60_000 }, async () => {

@@ -28,7 +28,7 @@ import { parseEnd, parseError } from "./error-json.ts";
 import type { Wait } from "./health.ts";
 import { isPage } from "./resolver.ts";
 import { isSuspect, noteConnection } from "./thaw.ts";
-import type { Tokens } from "./tokens.ts";
+import type { CallToken, Tokens } from "./tokens.ts";
 
 export interface FetchTransportOptions {
   /** Address of a node or load balancer, including any path prefix. */
@@ -71,11 +71,9 @@ interface FetchCall {
   readonly url: string;
   readonly type: string;
   readonly body: PostRequest["body"];
-  readonly header: HeadersInit | undefined;
+  readonly headers: Headers;
   readonly timeoutMs: number | undefined;
   readonly signal: AbortSignal;
-  /** The bearer token that is sent with this call. */
-  readonly bearer: string | undefined;
 }
 
 export function createFetchTransport({ baseUrl, tokens, post = postByFetch }: FetchTransportOptions): Transport {
@@ -83,8 +81,8 @@ export function createFetchTransport({ baseUrl, tokens, post = postByFetch }: Fe
   const urlOf = (method: DescMethodUnary | DescMethodStreaming) => `${base}/${method.parent.typeName}/${method.name}`;
   // An HTTP/2 client notices silence by its pings.
   const isFetch = post === postByFetch;
-  const openWatched = async (call: FetchCall, token: Token | undefined, wait: Wait | undefined) => {
-    if (!isFetch) return await open(call, post, token);
+  const openWatched = async (call: FetchCall, wait: Wait | undefined) => {
+    if (!isFetch) return await open(call, post);
     const { url, body, signal } = call;
     wait?.sent("length" in body ? body.length : 0, isSuspect(base));
     signal.addEventListener("abort", () => {
@@ -92,7 +90,7 @@ export function createFetchTransport({ baseUrl, tokens, post = postByFetch }: Fe
       const isLate = url.includes("/KeepAlive") && signal.reason?.name === "TimeoutError";
       if (isLate || signal.reason instanceof SilenceError) noteConnection(base, false);
     });
-    const response = await open(call, post, token);
+    const response = await open(call, post);
     noteConnection(base, true);
     return response;
   };
@@ -100,19 +98,13 @@ export function createFetchTransport({ baseUrl, tokens, post = postByFetch }: Fe
     async unary(method, signal: WatchedSignal | undefined, timeoutMs, header, input, context) {
       const chosen = tokens?.of(context);
       const body = joinBytes(serialized(method.input, input));
-      const call = { url: urlOf(method), type: unaryType, body, header, timeoutMs };
+      const call = { url: urlOf(method), type: unaryType, body, timeoutMs };
       const limit = new CallLimit(signal, timeoutMs);
       return await limit.run(async () => {
-        const send = async () => {
-          const bearer = await chosen?.bearer();
-          const sent = { ...call, signal: limit.signal, bearer };
-          const response = await openWatched(sent, chosen?.token, signal?.wait);
+        const { headers, bytes } = await withRenewal(chosen, header, async (sent) => {
+          const response = await openWatched({ ...call, signal: limit.signal, headers: sent }, signal?.wait);
           const { headers, body } = isFetch ? response : { headers: response.headers };
           return { headers, bytes: await (body ? wholeBody(body, headers, limit, signal?.wait) : bytesOf(response)) };
-        };
-        const { headers, bytes } = await send().catch((error) => {
-          if (isRenewable(error, chosen?.token)) return send();
-          throw error;
         });
         const message = fromBinary(method.output, bytes);
         limit.end();
@@ -124,21 +116,56 @@ export function createFetchTransport({ baseUrl, tokens, post = postByFetch }: Fe
       const chosen = tokens?.of(context);
       const requests = enveloped(method.input, input);
       const body = method.methodKind === "server_streaming" ? await joined(requests) : requests;
-      const call = { url: urlOf(method), type: streamType, body, header, timeoutMs };
+      const call = { url: urlOf(method), type: streamType, body, timeoutMs };
       const trailer = new Headers();
       const limit = new CallLimit(signal, timeoutMs);
-      return await limit.run(async () => {
-        const bearer = await chosen?.bearer();
-        const response = await openWatched({ ...call, signal: limit.signal, bearer }, chosen?.token, signal?.wait);
-        const rejected = () => bearer !== undefined && chosen?.token.reject(bearer);
-        // In Expo, each access returns new headers, but `progressListeners` needs their identity.
-        const { headers } = response;
-        const receiving = { trailer, limit, rejected, wait: signal?.wait };
-        const message = messagesOf(method.output, { headers, body: response.body }, receiving);
-        return { stream: true, service: method.parent, method, header: headers, trailer, message };
-      });
+      return await limit.run(() =>
+        withToken(chosen, header, async (sent, failed) => {
+          const response = await openWatched({ ...call, signal: limit.signal, headers: sent }, signal?.wait);
+          // In Expo, each access returns new headers, but `progressListeners` needs their identity.
+          const { headers } = response;
+          const receiving = { trailer, limit, failed, wait: signal?.wait };
+          const message = messagesOf(method.output, { headers, body: response.body }, receiving);
+          return { stream: true, service: method.parent, method, header: headers, trailer, message };
+        }),
+      );
     },
   };
+}
+
+/** Like `withToken`, but sends a unary call again if a new token may help. */
+export function withRenewal<T>(
+  chosen: CallToken | undefined,
+  header: HeadersInit | undefined,
+  send: (headers: Headers) => Promise<T>,
+): Promise<T> {
+  return withToken(chosen, header, send).catch((error) => {
+    if (isRenewable(error, chosen?.token)) return withToken(chosen, header, send);
+    throw error;
+  });
+}
+
+/**
+ * Adds the token to a copy of the headers. If the node rejects the token, the next call gets a new one.
+ * @param send Passes an error to `failed` if it comes after the response has begun.
+ */
+export async function withToken<T>(
+  chosen: CallToken | undefined,
+  header: HeadersInit | undefined,
+  send: (headers: Headers, failed: (error: unknown) => void) => Promise<T>,
+): Promise<T> {
+  const bearer = await chosen?.bearer();
+  const headers = new Headers(header);
+  if (bearer !== undefined) headers.set("authorization", `Bearer ${bearer}`);
+  const failed = (error: unknown) => {
+    if (bearer !== undefined && ConnectError.from(error).code === Code.Unauthenticated) chosen?.token.reject(bearer);
+  };
+  try {
+    return await send(headers, failed);
+  } catch (error) {
+    failed(error);
+    throw error;
+  }
 }
 
 /** Reads the response of a unary call from `fetch`, and reports each part. */
@@ -213,18 +240,15 @@ export class CallLimit {
 }
 
 /** @throws {ConnectError} The node or a proxy rejected the request. */
-async function open(call: FetchCall, post: Post, token: Token | undefined): Promise<PostResponse> {
-  const { url, type, body, header, timeoutMs, signal, bearer } = call;
-  const headers = new Headers(header);
+async function open(call: FetchCall, post: Post): Promise<PostResponse> {
+  const { url, type, body, headers, timeoutMs, signal } = call;
   headers.set("content-type", type);
   headers.set("connect-protocol-version", "1");
   if (timeoutMs !== undefined) headers.set("connect-timeout-ms", String(timeoutMs));
-  if (bearer !== undefined) headers.set("authorization", `Bearer ${bearer}`);
   const response = await post(url, { headers, body, signal });
   const { status } = response;
   const contentType = response.headers.get("content-type");
   if (status === 200 && contentType === type) return response;
-  if (status === 401 && bearer !== undefined) token?.reject(bearer);
   const isFromNode = contentType?.startsWith("application/json");
   if (status === 413 && !isFromNode && body instanceof Uint8Array) {
     await bytesOf(response).catch(() => {});
@@ -352,8 +376,7 @@ async function joined(body: AsyncIterable<Uint8Array>): Promise<Uint8Array<Array
 interface Receiving {
   readonly trailer: Headers;
   readonly limit: CallLimit;
-  /** Called when the node has rejected the token. */
-  readonly rejected: () => void;
+  readonly failed: (error: unknown) => void;
   readonly wait: Wait | undefined;
 }
 
@@ -361,7 +384,7 @@ interface Receiving {
 async function* messagesOf<O extends DescMessage>(
   schema: O,
   response: Pick<PostResponse, "headers" | "body">,
-  { trailer, limit, rejected, wait }: Receiving,
+  { trailer, limit, failed, wait }: Receiving,
 ): AsyncGenerator<MessageShape<O>, void> {
   const reader = readAhead(response.body)?.getReader();
   const frames = new Frames();
@@ -389,7 +412,7 @@ async function* messagesOf<O extends DescMessage>(
       progressListeners.get(response.headers)?.();
     }
   } catch (error) {
-    if (ConnectError.from(error).code === Code.Unauthenticated) rejected();
+    failed(error);
     throw failureOf(error, limit.signal);
   } finally {
     limit.end();

@@ -11,7 +11,6 @@ import { Fate } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { once, resumed } from "../common/client.ts";
 import { toRequestError } from "../common/errors.ts";
 import { Token, type TokenRequest, type TokenSource } from "../common/token.ts";
-import { detourKey } from "./detour.ts";
 
 /** Limit on the streams and prefixes with a token of their own. An evicted token costs one more denial. */
 const tokensMax = 2_000;
@@ -88,18 +87,18 @@ export class Tokens {
         const isFirstPage = method.name === "ListStreams" && !Reflect.get(input, "pageToken");
         // A cached scope lacks the streams that the user has joined since.
         if (!fixed && isFirstPage && this.for(request).hasScope) this.#add(request);
-        const { response, again } = this.#call(request, (context) =>
-          transport.unary(method, signal, timeoutMs, header, input, context.set(detourKey, given?.get(detourKey))),
+        const { response, again } = this.#call(request, given, (context) =>
+          transport.unary(method, signal, timeoutMs, header, input, context),
         );
         return response.catch(again);
       },
-      stream: async (method, signal, timeoutMs, header, input) => {
+      stream: async (method, signal, timeoutMs, header, input, given) => {
         const requests = input[Symbol.asyncIterator]();
         const first = requests.next();
         const { value = {} } = await first;
         const hasOneRequest = method.methodKind === "server_streaming";
         const request = fixed ?? requestOf(method, value);
-        const { response, again } = this.#call(request, (context) => {
+        const { response, again } = this.#call(request, given, (context) => {
           const messages = hasOneRequest ? once(value) : resumed(first, requests);
           return transport.stream(method, signal, timeoutMs, header, messages, context);
         });
@@ -126,12 +125,13 @@ export class Tokens {
   }
 
   /** Sends a call. `again` repeats it after its first denial, and rethrows any other error. */
-  #call<T>(request: TokenRequest, send: (context: ContextValues) => Promise<T>) {
+  #call<T>(request: TokenRequest, given: ContextValues | undefined, send: (context: ContextValues) => Promise<T>) {
     let token = this.for(request);
     let sent: string | undefined;
     let isRepeated = false;
     const sendWith = (bearer: () => Promise<string>) => {
-      const context = createContextValues();
+      // A copy, because the context identifies this try, and the caller may use its own for several calls.
+      const context = { ...(given ?? createContextValues()) };
       this.#latest ??= token;
       this.#calls.set(context, {
         get token() {

@@ -85,6 +85,8 @@ export class PageClient {
   readonly closed: SharedAbort = new SharedAbort();
   /** @internal */
   protected readonly committing: PendingWork = new PendingWork();
+  /** The answers of chats, until they are in their histories. @internal */
+  readonly answering: PendingWork = new PendingWork();
   readonly #closing = new SharedAbort();
   readonly #working = new PendingWork();
   readonly #appending = new PendingWork();
@@ -207,10 +209,11 @@ export class PageClient {
   }
 
   /**
-   * Stops the workers, and waits for their handlers, which may still append. Then waits for pending appends, ends all
-   * reads, and commits their cursors. Appends that are still pending at the deadline are rejected.
-   * @param options.timeoutMs A deadline for all of this. Without it, each worker has its `stopTimeoutMs`, and appends
-   *   and commits are given up after 10 s each if the client is offline.
+   * Stops the workers, and waits for their handlers and for the answers of `handleChat`, which may still append. Then
+   * waits for pending appends, ends all reads, and commits their cursors. Appends that are still pending at the
+   * deadline are rejected.
+   * @param options.timeoutMs A deadline for all of this. Without it, each worker has its `stopTimeoutMs`, and answers
+   *   have 10 s. Appends and commits are given up after 10 s each if the client is offline.
    */
   async close({ timeoutMs }: { readonly timeoutMs?: number | undefined } = {}): Promise<void> {
     if (timeoutMs !== undefined) checkWhole(timeoutMs, "timeoutMs", { max: 2 ** 31 - 1 });
@@ -222,6 +225,8 @@ export class PageClient {
       while (!pending.isEmpty && !deadline && (pending === this.#working || this.#connection.state === "online"));
     };
     this.#closing.abort();
+    if (!this.answering.isEmpty)
+      await Promise.race([this.answering.ended(), deadline ?? pause(stopMaxMs, done.signal)]);
     if (!this.#working.isEmpty) await wait(this.#working);
     await wait(this.#appending);
     this.closed.abort();

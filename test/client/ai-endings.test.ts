@@ -5,7 +5,7 @@ import { convertToModelMessages, type UIMessageChunk, validateUIMessages } from 
 import { emptyLog, readLog } from "../../src/client/ai/chat-log.ts";
 import { type ChatStore, deleteChat, moveChats, postgresStore, readChat } from "../../src/client/ai/index.ts";
 import { limits } from "../../src/client/ai/limits.ts";
-import { connect, type Tailrace } from "../../src/client/index.ts";
+import { connect, RequestError, type Tailrace } from "../../src/client/index.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { needsPostgres, type Postgres, startPostgres } from "../support/postgres.ts";
@@ -49,6 +49,34 @@ function answerOnce(app: ChatApp, answer: ChatApp["options"]["answer"]): void {
 for (const place of ["the cluster", "a store"]) {
   describe(`in ${place}`, place === "a store" ? needsPostgres : {}, () => {
     const newApp = () => chatApp(tailrace, place === "a store" ? { store: database } : {});
+
+    test("closing a backend's client lets its answer finish and move into the chat", slow, async () => {
+      using app = newApp();
+      const backend = connect(node.url);
+      const closing = Promise.withResolvers<void>();
+      const answer = () => closing.promise.then(() => streamOf(textChunks(["re one"])));
+      await app.route(
+        { body: JSON.stringify({ id: "c", message: said("user", "one") }) },
+        { tailrace: backend, answer },
+      );
+      closing.resolve();
+      await backend.close();
+      const { streams } = await tailrace.list(`${app.prefix}answers/`);
+      assert.deepEqual([app.errors, streams, await app.stored()], [[], [], turns("one")]);
+    });
+
+    test("closing a backend's client lets the answer that it has stopped move into the chat", slow, async () => {
+      using app = newApp();
+      const [dead, backend] = [connect(node.url), connect(node.url)];
+      const body = JSON.stringify({ id: "c", message: said("user", "slow") });
+      await app.route({ body }, { tailrace: dead, onError() {} });
+      await dead.close({ timeoutMs: 0 });
+      const answers = async () => (await tailrace.list(`${app.prefix}answers/`)).streams;
+      const stopAnswer = (await answers())[0].name.split("/").at(-1);
+      await app.route({ body: JSON.stringify({ id: "c", stopAnswer }) }, { tailrace: backend });
+      await backend.close();
+      assert.deepEqual([app.errors.filter((each) => each instanceof RequestError), await answers()], [[], []]);
+    });
 
     for (const [how, answer] of Object.entries({
       throws: () => Promise.reject(new Error("The model is overloaded")),

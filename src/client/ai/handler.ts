@@ -48,6 +48,8 @@ export interface HandleChatOptions<Message extends UIMessage = UIMessage> extend
   readonly history?: boolean | undefined;
 }
 
+type BackgroundOptions = Pick<HandleChatOptions, "tailrace" | "waitUntil">;
+
 const keepAliveIntervalMs = 5_000;
 /** As long as the ids of answers, so that a chat's id is too long for all requests or for none. */
 const sampleAnswerId = "0".repeat(16);
@@ -102,11 +104,15 @@ async function bodyOf(request: Request, upload: Holding, chatMaxBytes: number): 
   return body as Body;
 }
 
-async function stop(chat: StoredChat, answerId: string, options: Pick<HandleChatOptions, "waitUntil" | "history">) {
+async function stop(
+  chat: StoredChat,
+  answerId: string,
+  options: BackgroundOptions & Pick<HandleChatOptions, "history">,
+) {
   await chat.stop(answerId);
   // The answer's writer may be dead.
   const moving = Promise.resolve(options.history !== false && chat.moveAnswer().catch(chat.onError));
-  options.waitUntil?.(moving);
+  finishInBackground(moving, options);
   return openUntil(moving.then(() => undefined));
 }
 
@@ -175,9 +181,15 @@ async function ask<Message extends UIMessage>(
 
   const adding = add();
   const work = adding.then(write, cleanUp).finally(() => prompt.end());
-  options.waitUntil?.(work);
+  finishInBackground(work, options);
   const turn = await adding;
   return openUntil(work, isOldPage ? undefined : { answerId: turn.answerId, tab: turn.tab, store: !!options.store });
+}
+
+/** Makes the platform and `close()` wait. An answer that isn't moved into its chat expires, unless the chat is opened. */
+function finishInBackground(work: Promise<unknown>, options: BackgroundOptions): void {
+  void options.tailrace.answering.add(Promise.allSettled([work]));
+  options.waitUntil?.(work);
 }
 
 /** A response that ends with the work, because Cloudflare ends a Worker 30 s after its response. */

@@ -1,7 +1,7 @@
 \set ON_ERROR_STOP on
 
 create table if not exists payments (id bigint generated always as identity primary key, order_id text not null, cents int not null);
-create table if not exists order_totals (stream text primary key, cents bigint not null, stream_id bigint not null, last_offset bigint not null);
+create table if not exists order_totals (stream text primary key, cents bigint not null, sequence text collate "C" not null, last_offset bigint not null);
 
 -- Unlike a slot's position, this survives a crash.
 create table if not exists outbox_progress (slot text primary key, sequence text collate "C" not null);

@@ -116,6 +116,15 @@ describe("the outbox", { ...needsPostgres, ...needsPrograms("psql"), ...needs(do
     await tailrace.stream("orders/7").delete();
     shell.run(page, "npx bun pay.ts", bun);
     await until(async () => (await rowsOf("select cents from order_totals"))[0]?.cents === "3600");
+  });
+
+  test("counts a stream that is copied back only once", options, async () => {
+    await tailrace.stream("orders/7").fork("saved-order");
+    await tailrace.stream("orders/7").delete();
+    await tailrace.stream("saved-order").fork("orders/7");
+    await emit("orders/7", '{"cents":1}');
+    await until(async () => Number((await rowsOf("select cents from order_totals"))[0]?.cents) % 2 === 1);
+    assert.deepEqual(await rowsOf("select cents from order_totals"), [{ cents: "3601" }]);
     await rowsOf("truncate payments, order_totals");
   });
 

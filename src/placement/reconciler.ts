@@ -64,8 +64,6 @@ const intervalMs = 500;
 const pausePerStreamMs = 0.25;
 /** A group that may be dormant moves to its preferred leader only when it has been awake for this long. */
 const awakeMinMs = 60_000;
-/** Maximum number of concurrent steps. Each costs a batch and a round trip. */
-const stepsMax = 64;
 /** A moved stream's log is kept for this long. If the stream comes back at once, nothing has to be fetched again. */
 const keepMovedForMs = 5_000;
 
@@ -83,7 +81,7 @@ export class Reconciler {
   #movesVersion: number | undefined;
   /** Groups with a step under way. */
   readonly #busy = new Set<number>();
-  /** Groups whose next step waits because `stepsMax` are under way, oldest first. */
+  /** Groups whose next step waits because `reconcilingMaxGroups` are under way, oldest first. */
   readonly #waiting = new Map<number, Wanted>();
   readonly #hints: LeaderHints;
   /** For each local group whose stream has moved away: when the move was noticed, and the commit index at that time. */
@@ -133,6 +131,10 @@ export class Reconciler {
     const meta = driver.core.group(metaGroup);
     if (meta?.log.committedVoters.includes(meta.self)) return "held";
     return meta && expectsVote(this.#metaView(meta, membership.members())) ? "expected" : "none";
+  }
+
+  get #isAtLimit(): boolean {
+    return this.#busy.size >= this.#options.driver.options.settings.reconcilingMaxGroups;
   }
 
   #round(): void {
@@ -244,7 +246,7 @@ export class Reconciler {
     const step = view && next?.kind === "transfer" && this.#mayKeepLeading(found, view) ? undefined : next;
     if (!step) this.#waiting.delete(g.group);
     // `_meta` never waits behind streams: a node that lost its disk isn't ready until it votes there again.
-    else if (this.#busy.size >= stepsMax && g.group !== metaGroup) this.#waiting.set(g.group, wanted);
+    else if (this.#isAtLimit && g.group !== metaGroup) this.#waiting.set(g.group, wanted);
     else {
       this.#waiting.delete(g.group);
       this.#start(g.group, async () => {
@@ -309,7 +311,7 @@ export class Reconciler {
     const { outages } = this.#options.streams;
     const move = { voters: g.log.voters.map(nodeOf), placement: nodes };
     if (g.role.kind !== "leader" || outages.unreportedMicros(move) === 0) return false;
-    if (this.#busy.size < stepsMax) this.#start(g.group, () => outages.report(move));
+    if (!this.#isAtLimit) this.#start(g.group, () => outages.report(move));
     return true;
   }
 
@@ -329,7 +331,7 @@ export class Reconciler {
       if (commit !== undefined) this.#away.set(group, { sinceMs: nowMs, commit });
       return;
     }
-    if (nowMs < away.sinceMs + keepMovedForMs || this.#busy.size >= stepsMax) return;
+    if (nowMs < away.sinceMs + keepMovedForMs || this.#isAtLimit) return;
     if (driver.group(group)?.changing !== 0 || !mayLeave(g, away.commit)) return;
     if (isLeaving(g)) this.#start(group, async () => await streams.byId(group)?.log.leave());
     else driver.submit({ kind: "group", group, input: { kind: "leave" } });
@@ -423,7 +425,7 @@ export class Reconciler {
 
   #startWaiting(): void {
     for (const [group, wanted] of this.#waiting) {
-      if (this.#isStopped || this.#busy.size >= stepsMax) return;
+      if (this.#isStopped || this.#isAtLimit) return;
       this.#waiting.delete(group);
       const g = this.#options.driver.core.group(group);
       if (g) this.#reconcile(g, wanted);

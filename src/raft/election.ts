@@ -28,8 +28,6 @@ const idleShare = 3 / 4;
 /** The same after a late response, for this many of the longest election timeouts. */
 const congestedIdleShare = 1 / 8;
 const congestedTimeouts = 10;
-/** Idle groups that wait for that limit try again one by one, at this interval. */
-const slotMs = 1;
 
 /**
  * Whether a replica may campaign: it is in the latest or the last committed set of voters, and its log reaches the
@@ -60,7 +58,7 @@ export function campaign(g: Group, context: StepContext): void {
  */
 export function tryCampaign(g: Group, context: StepContext): void {
   const { nowMs } = context;
-  const { electionMinMs, campaigningMaxGroups } = context.settings;
+  const { electionMinMs, campaigningMaxGroups, campaignSlotMs } = context.settings;
   // rule needed-groups-campaign-first: otherwise a request would wait for the elections of thousands of idle streams
   const isNeeded = nowMs < g.neededUntilMs;
   // rule late-votes-slow-campaigns: otherwise a slow node's queue would grow until every election times out
@@ -72,7 +70,7 @@ export function tryCampaign(g: Group, context: StepContext): void {
   }
   const soonMs = nowMs + between(context, electionMinMs / 4, electionMinMs / 2);
   // rule idle-groups-are-staggered: otherwise their timers alone could keep a slow node too busy to finish any election
-  if (!isNeeded) context.lastSlotAtMs = Math.max(context.lastSlotAtMs, nowMs) + slotMs;
+  if (!isNeeded) context.lastSlotAtMs = Math.max(context.lastSlotAtMs, nowMs) + campaignSlotMs;
   const slotAtMs = isNeeded ? nowMs : context.lastSlotAtMs;
   g.role = { kind: "follower", upstream: upstreamOf(g), campaignAtMs: Math.max(soonMs, slotAtMs), slotAtMs };
 }

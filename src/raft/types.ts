@@ -220,6 +220,10 @@ export interface RaftSettings {
    * timeouts would expire before the votes arrive, and none would get a leader.
    */
   readonly campaigningMaxGroups: number;
+  /** Idle groups that wait for `campaigningMaxGroups` try again one by one, at this interval. */
+  readonly campaignSlotMs: number;
+  /** Limit on a node's concurrent transfers and changes of voters for placements. Each costs a batch and a round trip. */
+  readonly reconcilingMaxGroups: number;
   /** Maximum number of pending linearizable reads of a group. */
   readonly readsMax: number;
   /**
@@ -249,6 +253,8 @@ export const lanSettings: RaftSettings = {
   sessionCreditBytes: 8 * 1024 * 1024,
   callMaxGroups: 256,
   campaigningMaxGroups: 256,
+  campaignSlotMs: 1,
+  reconcilingMaxGroups: 64,
   readsMax: 1000,
   uncommittedMaxBatches: 10_000,
   quietMs: 10_000,

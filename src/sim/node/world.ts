@@ -14,6 +14,7 @@ import { iterationEndQueue } from "../../host/iteration-end.ts";
 import { SimRandom } from "../common/random.ts";
 import { Timeline } from "../common/timeline.ts";
 import type { Tally } from "../storage/disk.ts";
+import type { Phase, SlowCpu } from "./slow-cpu.ts";
 
 const { drainMicrotasks } = createRequire(import.meta.url)("bun:jsc") as { drainMicrotasks(): void };
 
@@ -113,6 +114,8 @@ export class Process implements EventLoop {
   skewMs: () => number = () => 0;
   /** Called before the process writes to a socket. */
   beforeWrite: (() => void) | undefined;
+  /** Without it, code takes no time. */
+  cpu: SlowCpu | undefined;
   readonly #world: World;
   /** The events that wait while the process is paused. */
   #backlog: { readonly timers: (() => void)[]; readonly others: (() => void)[] } | undefined;
@@ -123,17 +126,17 @@ export class Process implements EventLoop {
   }
 
   // These are spread into other objects, and passed as functions.
-  readonly nowMicros = (): number => startMicros + Math.floor(this.#world.wallMs + this.skewMs()) * 1000;
-  readonly monotonicMs = (): number => this.#world.wallMs;
+  readonly nowMicros = (): number => startMicros + Math.floor(this.monotonicMs() + this.skewMs()) * 1000;
+  readonly monotonicMs = (): number => this.#world.wallMs + (this.cpu?.spentMs ?? 0);
   readonly after = (delayMs: number, wake: () => void): Timer => {
     let isCanceled = false;
     const fire = () => {
       if (isCanceled) return;
       if (this.#backlog) this.#backlog.timers.push(fire);
-      else this.handle(wake);
+      else this.#handleIn("timers", () => isCanceled || wake());
     };
     // Runtimes round a delay up to a millisecond.
-    this.#world.timeline.after(Math.max(delayMs, 1), fire);
+    this.#world.timeline.after(Math.max(delayMs, 1) + (this.cpu?.spentMs ?? 0), fire);
     return {
       cancel: () => {
         isCanceled = true;
@@ -142,7 +145,8 @@ export class Process implements EventLoop {
   };
 
   nextIteration(work: () => void): void {
-    this.#world.timeline.after(this.#world.iterationMs, () => this.handle(work));
+    if (this.cpu) this.#handleIn("immediates", work);
+    else this.#world.timeline.after(this.#world.iterationMs, () => this.handle(work));
   }
 
   /** Runs `work` in this process, after the events that are already due. */
@@ -151,7 +155,14 @@ export class Process implements EventLoop {
   }
 
   /** Runs `work` and its microtasks. Only an event of the timeline may call it. */
-  readonly handle = (work: () => void): void => {
+  readonly handle = (work: () => void): void => this.#handleIn("input", work);
+
+  #handleIn(phase: Phase, work: () => void): void {
+    if (this.cpu) this.cpu.enqueue(phase, () => this.#run(work));
+    else this.#run(work);
+  }
+
+  #run(work: () => void): void {
     if (!this.isAlive) return;
     if (this.#backlog) return void this.#backlog.others.push(work);
     this.#world.current = this;
@@ -161,7 +172,7 @@ export class Process implements EventLoop {
       this.#world.fail(error);
     }
     drainMicrotasks();
-  };
+  }
 
   /** Runs `work` in this process, and resolves in the application. It never settles if this process ends first. */
   call<T>(work: () => Promise<T>): Promise<T> {

@@ -88,13 +88,11 @@ export function lagsSinceMs(g: Group, context: StepContext): number | undefined 
 
 /** Tells the replicas that fetch from this one if its lag has changed. Returns whether it lags. */
 export function reportLag(g: Group, context: StepContext): boolean {
-  if (g.pendingFetches.size === 0) return false;
   const sinceMs = lagsSinceMs(g, context);
   for (const pending of g.pendingFetches.values()) {
     const sentMs = pending.lagsSinceMs;
     if (sinceMs === sentMs) continue;
-    // rule majority-needs-no-lag-report: otherwise a short stall would cost messages for each idle group, and cause the next
-    if (sentMs === undefined && completesMajority(g, pending)) continue;
+    if (!needsReports(g, pending)) continue;
     const isClose =
       sinceMs !== undefined && sentMs !== undefined && sinceMs < sentMs + lagToleranceMs(context.settings);
     if (isClose) continue;
@@ -102,6 +100,18 @@ export function reportLag(g: Group, context: StepContext): boolean {
     sendToFollower(g, context, pending.node, commitMessage(g, pending, context));
   }
   return sinceMs !== undefined;
+}
+
+/** Whether a change of the replica's lag must be reported to anyone. Only a step of the group can make this true. */
+export function hasLagListeners(g: Group): boolean {
+  for (const pending of g.pendingFetches.values()) if (needsReports(g, pending)) return true;
+  return false;
+}
+
+function needsReports(g: Group, pending: PendingFetch): boolean {
+  // rule majority-needs-no-lag-report: otherwise a short stall would cost messages for each idle group, and cause the next
+  if (pending.lagsSinceMs === undefined && completesMajority(g, pending)) return false;
+  return true;
 }
 
 /** No other leader can be elected without such a follower, so its own contact with this leader tells it its lag. */

@@ -12,7 +12,7 @@ import { beginFirstElection, isFirstCandidate } from "./first-election.ts";
 import { FollowerSessions } from "./follower-sessions.ts";
 import { type FirstNumbers, type Group, isCampaigning, type OpenedGroup, openGroup } from "./group.ts";
 import type { Input } from "./inputs.ts";
-import { currentAtMs, lagToleranceMs, reportLag, trackLeader } from "./lag.ts";
+import { currentAtMs, hasLagListeners, lagToleranceMs, reportLag, trackLeader } from "./lag.ts";
 import { stepDownForDisk } from "./leader.ts";
 import { checkQuorum } from "./quorum.ts";
 import { deadlineOf, stepCall, stepInput, stepTime } from "./step.ts";
@@ -55,6 +55,8 @@ export class RaftNode implements NodeContext {
   readonly #campaigning = new Set<number>();
   /** Groups whose lag may have changed since they last reported it. */
   readonly #mayLag = new Set<number>();
+  /** Groups that had to report changes of their lag when they were last checked. */
+  readonly #reporting = new Set<number>();
   readonly #watchers: Set<number>[] = [];
   readonly #calls = new Map<NodeId, RaftCall[]>();
   readonly #earlyCalls = new EarlyCalls();
@@ -169,12 +171,22 @@ export class RaftNode implements NodeContext {
   }
 
   reportLags(): void {
-    const sinceMs = this.nowMs - lagToleranceMs(this.settings);
-    for (const group of this.upstreams.quietGroups(sinceMs)) this.#mayLag.add(group);
-    for (const group of this.followers.quietGroups(sinceMs)) this.#mayLag.add(group);
+    if (this.#reporting.size > 0) this.#addQuietGroups();
     for (const group of this.#mayLag) {
       const found = this.#groups.get(group);
-      if (!found || !reportLag(found, this)) this.#mayLag.delete(group);
+      // rule only-reporting-groups-are-scanned: a slow peer would cost each heartbeat a scan of all groups. That makes this
+      // node slow too, and if the scan takes a heartbeat interval, every step repeats it
+      const isReporting = found !== undefined && hasLagListeners(found);
+      if (isReporting) this.#reporting.add(group);
+      else this.#reporting.delete(group);
+      if (!isReporting || !reportLag(found, this)) this.#mayLag.delete(group);
+    }
+  }
+
+  #addQuietGroups(): void {
+    const sinceMs = this.nowMs - lagToleranceMs(this.settings);
+    for (const sessions of [this.upstreams, this.followers]) {
+      for (const group of sessions.quietGroups(sinceMs)) if (this.#reporting.has(group)) this.#mayLag.add(group);
     }
   }
 
@@ -263,6 +275,7 @@ export class RaftNode implements NodeContext {
     if (group.role.kind === "leader" && group.role.reads.length > 0) this.readers.add(group.group);
     else this.readers.delete(group.group);
     if (group.pendingFetches.size > 0) this.#mayLag.add(group.group);
+    else this.#reporting.delete(group.group);
     if (isCampaigning(group)) this.#campaigning.add(group.group);
     else if (this.#campaigning.delete(group.group)) this.followers.release(group.group);
     if (group.group === metaGroup && group.role.kind === "stopped" && !this.#isCatalogueStopped) this.#stopAll();
@@ -315,6 +328,7 @@ export class RaftNode implements NodeContext {
     this.#groups.delete(group);
     for (const changed of this.#watchers) changed.add(group);
     this.readers.delete(group);
+    this.#reporting.delete(group);
     this.#campaigning.delete(group);
     this.#deadlines.set(group, Number.POSITIVE_INFINITY);
   }

@@ -80,6 +80,12 @@ export const frequent: readonly Mutant[] = [
     runs: soon(/a quota of bytes is exceeded/),
   },
   {
+    broken: "each heartbeat scans all groups of a slow peer",
+    rule: "only-reporting-groups-are-scanned",
+    instead: "const isReporting = found !== undefined;",
+    fails: "test/sim/starvation.test.ts > starved nodes",
+  },
+  {
     broken: "an uncommitted close outlives its truncation",
     rule: "truncation-undoes-close",
     instead: "",

@@ -31,7 +31,7 @@ export interface LedgerOptions {
   };
   /** This node's copy of a stream. */
   readonly peek: (id: number) => Copy | undefined;
-  /** Up to this many streams, the ledger drops nothing, and sums without a pause. */
+  /** Up to this many streams, the ledger drops nothing unless many users have left, and sums without a pause. */
   readonly residentMax: number;
 }
 
@@ -83,6 +83,8 @@ const visitsPerPageMax = 20_000;
 const streamsPerSlice = 1_000;
 /** Summing a larger account again would take more than a few milliseconds. */
 const smallAccountStreamsMax = 500;
+/** Fewer accounts without a stream are not worth a pass over all. */
+const emptiedAccountsMin = 100;
 
 export class Ledger {
   readonly #options: LedgerOptions;
@@ -95,6 +97,8 @@ export class Ledger {
   #index = new QuotaIndex([]);
   /** Since the last time that they were dropped. */
   #made = { entries: 0, accounts: 0 };
+  /** The accounts that have lost their last stream since accounts were dropped. */
+  #emptied = 0;
 
   constructor(options: LedgerOptions) {
     this.#options = options;
@@ -128,7 +132,8 @@ export class Ledger {
 
   /** The account of each quota that applies to a name. The caller must not keep them. */
   accountsOf(name: string): Account[] {
-    if (this.#made.accounts > 2 * this.#options.residentMax) this.#dropAccounts();
+    const isMostlyEmpty = this.#emptied > Math.max(emptiedAccountsMin, this.#made.accounts / 2, this.#entries.size / 2);
+    if (isMostlyEmpty || this.#made.accounts > 2 * this.#options.residentMax) this.#dropAccounts();
     return this.#accountsOf(name);
   }
 
@@ -351,6 +356,7 @@ export class Ledger {
       if (sum !== undefined && (sum.last === undefined || stream[sum.order] > sum.last[sum.order])) continue;
       account.streams += streams;
       account.bytes += bytes;
+      if (streams < 0 && account.streams === 0) this.#emptied += 1;
     }
   }
 
@@ -383,6 +389,7 @@ export class Ledger {
       }
     }
     this.#made.accounts = 0;
+    this.#emptied = 0;
   }
 
   #sizeOf(id: number): StreamSize {

@@ -16,7 +16,7 @@ export async function fillIdleTime(queue, runJob) {
   if (availableParallelism() < cpus().length) return;
   const running = new Set();
   const first = cpuTimes();
-  for (let last = first; queue.length > 0; ) {
+  for (let last = first; queue.length > 0;) {
     await sleep(sampleMs);
     const now = cpuTimes();
     const idleSince = ({ idle, total }) => (now.idle - idle) / (now.total - total);

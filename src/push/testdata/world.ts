@@ -89,6 +89,8 @@ export class World {
     const clock = new ManualClock(10_000_000);
     const folder = new MemoryFolder();
     const streams = await streamsOf(folder, { clock });
+    // Tests pass whole days, and this would check for an outage four times a second.
+    streams.outages.stop();
     const world = new World(clock, folder, streams, await streams.cursors());
     await world.takeOver();
     return world;

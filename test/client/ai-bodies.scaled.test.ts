@@ -5,7 +5,7 @@ import vectors from "../../docs/reference/chat-vectors.json" with { type: "json"
 import { readChat } from "../../src/client/ai/index.ts";
 import { connect, json, type Tailrace } from "../../src/client/index.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
-import { runsOf } from "../support/long.ts";
+import { isLong } from "../support/long.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { chooseSeed, type Seeded, seeded } from "../support/seeded.ts";
 import { needs } from "../support/skip.ts";
@@ -15,6 +15,7 @@ import { type Backend, startBackend } from "./support/chat-backends.ts";
 
 const data = temporaryFolder();
 const firstSeed = chooseSeed("chat bodies") * 100_000;
+const cases = isLong ? 1_500 : 120;
 const lanes = 4;
 const slow = { timeout: 900_000 };
 let node: NodeProcess;
@@ -101,7 +102,7 @@ function caseOf(seed: number) {
 
 async function forEachCase(run: (seed: number, chat: string, bytes: Uint8Array) => Promise<void>): Promise<void> {
   const lane = async (_: unknown, first: number) => {
-    for (let seed = firstSeed + first; seed < firstSeed + runsOf(1_500); seed += lanes) {
+    for (let seed = firstSeed + first; seed < firstSeed + cases; seed += lanes) {
       const { chat, bytes } = caseOf(seed);
       await run(seed, chat, bytes).catch((cause) =>
         assert.fail(`Case ${seed}, in the chat "${chat}": ${Buffer.from(bytes).toString().slice(0, 2_000)}\n${cause}`),

@@ -7,6 +7,7 @@ import { drawPlan, type Plan } from "../../src/sim/node/plan.ts";
 import { nodeSimulation } from "../../src/sim/node/simulation.ts";
 import { shortened } from "../../src/sim/runner/campaign.ts";
 import { root } from "../support/doc-pages.ts";
+import { longTest } from "../support/long.ts";
 import { randomRuns } from "./support/random-runs.ts";
 
 const timeout = 600_000;
@@ -42,7 +43,7 @@ const needs: Readonly<Record<string, readonly string[]>> = {
   "a stream was recovered": ["wipe"],
 };
 
-test("random plans reach outages, late requests, reused names, quotas, repair, restore and recovery", {
+longTest("random plans reach outages, late requests, reused names, quotas, repair, restore and recovery", {
   timeout,
 }, async () => {
   const partsOf = ({ workloads, steps }: Plan) => [

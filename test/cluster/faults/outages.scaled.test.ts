@@ -8,7 +8,7 @@ import { runCli } from "../../support/cli.ts";
 import { type Cluster, patientArgs } from "../../support/cluster.ts";
 import type { ClusterNode } from "../../support/cluster-node.ts";
 import { temporaryFolder } from "../../support/data-folder.ts";
-import { variantsOf } from "../../support/long.ts";
+import { longTest, variantsOf } from "../../support/long.ts";
 import { fifthReleasedCommit, needsRelease, releasedCommits } from "../../support/released.ts";
 import { releasedProgram } from "../../support/released-program.ts";
 import { withVariables } from "../../support/s3-servers.ts";
@@ -21,10 +21,10 @@ const args = ["--retention-interval", "1s", ...patientArgs];
 const dayS = 86_400n;
 const jobs = Array.from({ length: 10 }, () => ({}));
 
-for (const [kind, nodes] of [
-  ["a standalone node", { nodes: 1, standalone: true }],
+for (const [kind, nodes] of variantsOf([
   ["a cluster", { nodes: 3 }],
-] as const) {
+  ["a standalone node", { nodes: 1, standalone: true }],
+] as const)) {
   test(`after a weekend, ${kind} has its chats and jobs, says why, and ends a fixed lifetime`, {
     timeout,
   }, async () => {
@@ -98,7 +98,7 @@ test("a stream doesn't age while its only node, or the cluster's majority, is do
   });
 });
 
-test("a cluster of 0.4.0 that is stopped on Friday keeps its data if it is upgraded on Monday", {
+longTest("a cluster of 0.4.0 that is stopped on Friday keeps its data if it is upgraded on Monday", {
   timeout,
   ...needsRelease(fifthReleasedCommit),
 }, async () => {

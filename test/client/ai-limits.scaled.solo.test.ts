@@ -6,6 +6,7 @@ import { readChat } from "../../src/client/ai/index.ts";
 import { limits } from "../../src/client/ai/limits.ts";
 import { connect, type Tailrace } from "../../src/client/index.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { longTest, variantsOf } from "../support/long.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { needs, unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
@@ -96,14 +97,14 @@ for (const language of languages) {
 
     test("a body of 60 MB with a costly shape is rejected before it is parsed", { ...slow, ...onLinux }, () =>
       measured("rejected bodies", async (backend) => {
-        for (const [name, [limit, metadata]] of Object.entries(rejected)) {
+        for (const [name, [limit, metadata]] of variantsOf(Object.entries(rejected))) {
           const response = await upload(backend, `u${users++}`, asking(metadata())).response;
           assert.match(response, new RegExp(`^HTTP/1.1 400.*limit of ${limit}\\b`, "s"), name);
         }
       }),
     );
 
-    for (const [name, body] of Object.entries(accepted)) {
+    for (const [name, body] of variantsOf(Object.entries(accepted))) {
       test(`${name} is accepted, and stays within the bounds`, { ...slow, ...onLinux }, () =>
         measured(name, async (backend, user) => {
           const readBefore = await readBytes();
@@ -133,7 +134,7 @@ for (const language of languages) {
       }),
     );
 
-    test(
+    longTest(
       "questions that edits have dropped count too, and a message beside an empty list is rejected",
       slow,
       async () => {

@@ -3,7 +3,7 @@
  * message.
  */
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { describe, test } from "node:test";
 import { present } from "../base/assert.ts";
 import { metaGroup } from "../model/stream-name.ts";
 import { SimRandom } from "../sim/common/random.ts";
@@ -66,6 +66,17 @@ class World {
 
   isLed(group: number): boolean {
     return [...this.#nodes.values()].some((node) => node.group(group)?.role.kind === "leader");
+  }
+
+  /** Number of groups that a node leads with followers. */
+  ledBy(id: NodeId): number {
+    const all = [...present(this.#nodes.get(id), "it is one of the three").groups()];
+    return all.filter(({ role, pendingFetches }) => role.kind === "leader" && pendingFetches.size > 0).length;
+  }
+
+  /** Blocks a node from now on. */
+  stall(id: NodeId, ms: number): void {
+    this.#busyUntilMs.set(id, this.timeline.nowMs + ms);
   }
 
   openCatalogue(): void {
@@ -140,8 +151,8 @@ class World {
         this.#wake(id, effect.atMs);
         return;
       default:
-        // Nothing is appended, and no node is silent long enough to end a session.
-        assert.ok(effect.kind === "event" || effect.kind === "closeSession", effect.kind);
+        // Nothing is appended, and a new session replaces the old one.
+        assert.ok(["event", "closeSession", "endSession"].includes(effect.kind), effect.kind);
     }
   }
 
@@ -208,6 +219,39 @@ test("the catalogue doesn't wait for the elections of streams", () => {
   world.openCatalogue();
   world.runUntil(4_000);
   assert.ok(world.isLed(metaGroup));
+});
+
+describe("a node pauses for 0.8 s, and later for 1.8 s", () => {
+  /** Returns how many groups the node leads before and after the second pause. */
+  function pauseTwice(options: { groups: number; betweenMs: number; secondMs?: number }): [number, number] {
+    const { groups, betweenMs, secondMs = 1_800 } = options;
+    const world = new World(8, groups);
+    world.runUntil(10_000);
+    const before = world.ledBy("a");
+    assert.ok(before > 0);
+    world.stall("a", 800);
+    world.runUntil(10_800 + betweenMs);
+    world.stall("a", secondMs);
+    world.runUntil(world.timeline.nowMs + secondMs + 3_000);
+    assert.equal(world.led, groups);
+    return [before, world.ledBy("a")];
+  }
+
+  test("it keeps its groups if their elections would take several rounds", () => {
+    const [before, after] = pauseTwice({ groups: 90, betweenMs: 1_000 });
+    assert.equal(after, before);
+  });
+
+  for (const [when, options] of Object.entries({
+    "they can all campaign at once": { groups: 7, betweenMs: 1_000 },
+    "the first pause is forgotten": { groups: 90, betweenMs: 48_000 },
+    "the second pause is far longer": { groups: 90, betweenMs: 1_000, secondMs: 4_500 },
+  })) {
+    test(`it loses groups if ${when}`, () => {
+      const [before, after] = pauseTwice(options);
+      assert.ok(after < before, `it led ${before} groups, and leads ${after}`);
+    });
+  }
 });
 
 test("the work for waiting campaigns doesn't grow with their number", { timeout: 60_000 }, () => {

@@ -211,8 +211,11 @@ export class FollowerSessions implements Followers {
     const session = this.#sessions.get(hello.from);
     // A newer session has replaced this one.
     if (!session || !isSameSession(session.hello, hello)) return;
-    session.contactAtMs = this.#node.nowMs;
-    session.waitsSinceMs = session.contactAtMs;
+    const { nowMs, pauses } = this.#node;
+    // A session without groups gets no heartbeats to respond to.
+    if (session.groups.size > 0) pauses.note(hello.from, session.waitsSinceMs);
+    session.contactAtMs = nowMs;
+    session.waitsSinceMs = nowMs;
     if (session.isSilent) {
       session.isSilent = false;
       this.#updateNextMs(session);
@@ -225,11 +228,11 @@ export class FollowerSessions implements Followers {
   }
 
   passTime(): void {
-    const { nowMs, settings } = this.#node;
+    const { nowMs } = this.#node;
     if (nowMs < this.#nextMs) return;
     for (const session of this.#sessions.values()) {
       this.#expireHeld(session);
-      if (session.groups.size > 0 && !session.isSilent && nowMs >= session.waitsSinceMs + settings.electionMaxMs) {
+      if (nowMs >= this.#silentAtMs(session)) {
         session.isSilent = true;
         this.#quorumChanged(session, session.waitsSinceMs);
       }
@@ -362,9 +365,14 @@ export class FollowerSessions implements Followers {
     }
   }
 
-  #updateNextMs({ groups, isSilent, waitsSinceMs }: FollowerSession): void {
-    if (isSilent || groups.size === 0) return;
-    this.#nextMs = Math.min(this.#nextMs, waitsSinceMs + this.#node.settings.electionMaxMs);
+  #updateNextMs(session: FollowerSession): void {
+    this.#nextMs = Math.min(this.#nextMs, this.#silentAtMs(session));
+  }
+
+  #silentAtMs({ hello, groups, isSilent, waitsSinceMs }: FollowerSession): number {
+    if (isSilent || groups.size === 0) return Number.POSITIVE_INFINITY;
+    const { pauses, settings } = this.#node;
+    return waitsSinceMs + settings.electionMaxMs + pauses.patienceMs(hello.from, waitsSinceMs);
   }
 }
 

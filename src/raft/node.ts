@@ -14,6 +14,7 @@ import { type FirstNumbers, type Group, isCampaigning, type OpenedGroup, openGro
 import type { Input } from "./inputs.ts";
 import { currentAtMs, hasLagListeners, lagToleranceMs, reportLag, trackLeader } from "./lag.ts";
 import { stepDownForDisk } from "./leader.ts";
+import { Pauses } from "./pauses.ts";
 import { checkQuorum } from "./quorum.ts";
 import { deadlineOf, stepCall, stepInput, stepTime } from "./step.ts";
 import { electionTimeout, type NodeContext } from "./step-context.ts";
@@ -46,6 +47,7 @@ export class RaftNode implements NodeContext {
   lastSlotAtMs = 0;
   congestedUntilMs = 0;
   observers: readonly NodeId[] = [];
+  readonly pauses = new Pauses(this);
   readonly upstreams = new UpstreamSessions(this);
   readonly followers = new FollowerSessions(this);
   readonly readers = new Set<number>();

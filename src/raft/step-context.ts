@@ -6,6 +6,7 @@
 
 import type { Effect, RaftEvent } from "./effects.ts";
 import type { Group, WindowName } from "./group.ts";
+import type { Pauses } from "./pauses.ts";
 import {
   type FollowerMessage,
   type LeaderMessage,
@@ -42,6 +43,7 @@ export interface StepContext {
 
 /** The context for replication sessions between nodes. All groups share these sessions. */
 export interface NodeContext extends StepContext {
+  readonly pauses: Pauses;
   /** The groups that this node leads and that have pending linearizable reads. */
   readonly readers: ReadonlySet<number>;
   /** Tells the replicas that fetch from this node about changes in the lag of its groups. */

@@ -1,6 +1,7 @@
 /**
  * Manages the sessions to the nodes that this node follows: one for each node, which all groups share. A session is
- * replaced when messages stop arriving in either direction. Its timeouts grow with the round-trip time to the node.
+ * replaced when messages stop arriving in either direction. Its timeouts grow with the round-trip time to the node,
+ * and with its recent pauses.
  * @module
  */
 
@@ -155,7 +156,7 @@ export class UpstreamSessions implements Upstreams {
     const session = this.#sessions.get(node);
     if (session?.number !== number || session.state !== "open") return;
     const { nowMs } = this.#node;
-    session.contactAtMs = nowMs;
+    this.#endWait(session);
     for (const message of messages) {
       if (message.kind === "heartbeat") {
         this.#heartbeat(session, message);
@@ -173,7 +174,7 @@ export class UpstreamSessions implements Upstreams {
     const session = this.#sessions.get(node);
     if (session?.number !== number || session.state !== "open") return;
     const { nowMs } = this.#node;
-    session.contactAtMs = nowMs;
+    this.#endWait(session);
     session.lastAckedAtMs = nowMs;
     session.keepUntilMs = Math.max(session.keepUntilMs, nowMs + Math.min(forMs, slackMaxMs));
   }
@@ -203,6 +204,13 @@ export class UpstreamSessions implements Upstreams {
     session.queue.push(message);
   }
 
+  #endWait(session: UpstreamSession): void {
+    const { nowMs, pauses } = this.#node;
+    // A session without groups gets no heartbeats.
+    if (session.groups.size > 0) pauses.note(session.node, session.contactAtMs);
+    session.contactAtMs = nowMs;
+  }
+
   #heartbeat(session: UpstreamSession, { n, lastAcked }: Extract<LeaderMessage, { kind: "heartbeat" }>): void {
     const { nowMs, settings } = this.#node;
     this.#queue(session, { kind: "heartbeatResponse", n });
@@ -223,14 +231,17 @@ export class UpstreamSessions implements Upstreams {
   #passTimeOf(session: UpstreamSession): void {
     if (session.groups.size === 0) return;
     const { nowMs, settings } = this.#node;
-    const isSilent = nowMs >= timeoutAtMs(session, session.contactAtMs);
-    const isUnconfirmed = nowMs >= timeoutAtMs(session, session.lastAckedAtMs + settings.electionMaxMs);
+    const isSilent = nowMs >= timeoutAtMs(session, session.contactAtMs, this.#node);
+    const isUnconfirmed = nowMs >= timeoutAtMs(session, session.lastAckedAtMs + settings.electionMaxMs, this.#node);
     if (session.state === "open" && (isSilent || isUnconfirmed)) {
       // Messages are lost in at least one direction. A new connection may help.
       this.#node.effect({ kind: "closeSession", to: session.node, number: session.number });
       this.#disconnect(session);
     }
-    if (isSilent) this.#upstreamLost(session, 0);
+    if (isSilent) {
+      this.#endWait(session);
+      this.#upstreamLost(session, 0);
+    }
     if (session.groups.size > 0 && session.state === "closed" && nowMs >= session.reopenAtMs) this.#open(session);
   }
 
@@ -261,7 +272,7 @@ export class UpstreamSessions implements Upstreams {
   }
 
   #updateNextMs(session: UpstreamSession): void {
-    this.#nextMs = Math.min(this.#nextMs, dueMs(session, this.#node.settings));
+    this.#nextMs = Math.min(this.#nextMs, dueMs(session, this.#node));
   }
 }
 
@@ -302,21 +313,22 @@ function heardAtMs({ contactAtMs, sentAfterMs }: UpstreamSession, settings: Raft
 }
 
 /** Returns when a wait that began at `sinceMs` times out. */
-function timeoutAtMs(session: UpstreamSession, sinceMs: number): number {
-  return Math.max(sinceMs + session.timeoutMs + session.slackMs, session.keepUntilMs);
+function timeoutAtMs(session: UpstreamSession, sinceMs: number, { pauses }: NodeContext): number {
+  const patienceMs = pauses.patienceMs(session.node, sinceMs);
+  return Math.max(sinceMs + session.timeoutMs + Math.max(session.slackMs, patienceMs), session.keepUntilMs);
 }
 
 /** Returns when the session's next timer is due. */
-function dueMs(session: UpstreamSession, { electionMaxMs }: RaftSettings): number {
+function dueMs(session: UpstreamSession, context: NodeContext): number {
   const { groups, state, contactAtMs, reopenAtMs, lastAckedAtMs } = session;
   if (groups.size === 0) return Number.POSITIVE_INFINITY;
-  const silentAtMs = timeoutAtMs(session, contactAtMs);
+  const silentAtMs = timeoutAtMs(session, contactAtMs, context);
   switch (state) {
     case "closed":
       return Math.min(silentAtMs, reopenAtMs);
     case "opening":
       return silentAtMs;
     case "open":
-      return Math.min(silentAtMs, timeoutAtMs(session, lastAckedAtMs + electionMaxMs));
+      return Math.min(silentAtMs, timeoutAtMs(session, lastAckedAtMs + context.settings.electionMaxMs, context));
   }
 }

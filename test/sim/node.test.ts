@@ -43,23 +43,27 @@ const needs: Readonly<Record<string, readonly string[]>> = {
   "a stream was recovered": ["wipe"],
 };
 
-longTest("random plans reach outages, late requests, reused names, quotas, repair, restore and recovery", {
-  timeout,
-}, async () => {
-  const partsOf = ({ workloads, steps }: Plan) => [
-    ...workloads,
-    ...steps.map((step) => (step.kind === "fault" ? step.fault : step.incident)),
-  ];
-  const missing = new Map(Object.entries(needs));
-  for (let seed = 1; seed <= 150 && missing.size > 0; seed++) {
-    const parts = partsOf(drawPlan(seed, nodeSimulation.profiles));
-    if (![...missing.values()].some((needed) => needed.every((part) => parts.includes(part)))) continue;
-    const { failure, tally } = await nodeSimulation.run(seed, {});
-    assert.equal(failure?.message, undefined, `seed ${seed} fails`);
-    for (const event of tally.keys()) missing.delete(event);
-  }
-  assert.deepEqual([...missing.keys()], [], "these events never occurred");
-});
+longTest(
+  "random plans reach outages, late requests, reused names, quotas, repair, restore and recovery",
+  {
+    timeout,
+  },
+  async () => {
+    const partsOf = ({ workloads, steps }: Plan) => [
+      ...workloads,
+      ...steps.map((step) => (step.kind === "fault" ? step.fault : step.incident)),
+    ];
+    const missing = new Map(Object.entries(needs));
+    for (let seed = 1; seed <= 150 && missing.size > 0; seed++) {
+      const parts = partsOf(drawPlan(seed, nodeSimulation.profiles));
+      if (![...missing.values()].some((needed) => needed.every((part) => parts.includes(part)))) continue;
+      const { failure, tally } = await nodeSimulation.run(seed, {});
+      assert.equal(failure?.message, undefined, `seed ${seed} fails`);
+      for (const event of tally.keys()) missing.delete(event);
+    }
+    assert.deepEqual([...missing.keys()], [], "these events never occurred");
+  },
+);
 
 test("a seed gives the same trace alone and after others", { timeout }, async () => {
   const [seed, nodes, script] = [7, 3, "archive,groups,push,writers,0"];

@@ -310,7 +310,7 @@ const cases: readonly Case[] = [
     nodes: { b: { lag: create(LagSchema, { stream: "orders", reason: LagReason.NOT_FOLLOWING, streams: 1n }) } },
     expected: [
       "warning: Node b is behind in orders: it does not follow the leader | " +
-        "See that node's log. The node and the leader must be able to reach each other's peer ports",
+        "This is normal for some seconds after a start. If it persists, see that node's log: it must reach the leader's peer port",
     ],
   },
   {

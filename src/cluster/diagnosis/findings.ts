@@ -432,7 +432,8 @@ function lagging(overview: Overview, { id, lag }: Server): Finding[] {
   const behind = `Node ${id} is ${amount === "" ? "" : `${amount} `}behind in ${stream}${others}`;
   switch (reason) {
     case LagReason.NOT_FOLLOWING: {
-      const todo = "See that node's log. The node and the leader must be able to reach each other's peer ports";
+      const todo =
+        "This is normal for some seconds after a start. If it persists, see that node's log: it must reach the leader's peer port";
       return [warning(`${behind}: it does not follow the leader`, todo)];
     }
     case LagReason.SLOW:

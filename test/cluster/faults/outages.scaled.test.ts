@@ -98,23 +98,27 @@ test("a stream doesn't age while its only node, or the cluster's majority, is do
   });
 });
 
-longTest("a cluster of 0.4.0 that is stopped on Friday keeps its data if it is upgraded on Monday", {
-  timeout,
-  ...needsRelease(fifthReleasedCommit),
-}, async () => {
-  const { program, setHours } = shiftedProgram();
-  await withCluster({ nodes: 3, program: releasedProgram(fifthReleasedCommit), args }, async (cluster) => {
-    const node = cluster.node("a");
-    await create(node, "chat", { idleTtlS: dayS });
-    await create(node, "jobs", { retentionAgeS: 2n * dayS });
-    await cluster.end("SIGTERM");
-    setHours(72);
-    await Promise.all(cluster.nodes.map((each) => each.restart({ program })));
-    await untilAgeingHasRun(node);
-    assert.equal((await describe(node, "jobs")).logStart, 0n);
-    assert.ok(Number((await describe(node, "chat")).keptUntil?.seconds) * 1000 > Date.now() + 95 * 3_600_000);
-  });
-});
+longTest(
+  "a cluster of 0.4.0 that is stopped on Friday keeps its data if it is upgraded on Monday",
+  {
+    timeout,
+    ...needsRelease(fifthReleasedCommit),
+  },
+  async () => {
+    const { program, setHours } = shiftedProgram();
+    await withCluster({ nodes: 3, program: releasedProgram(fifthReleasedCommit), args }, async (cluster) => {
+      const node = cluster.node("a");
+      await create(node, "chat", { idleTtlS: dayS });
+      await create(node, "jobs", { retentionAgeS: 2n * dayS });
+      await cluster.end("SIGTERM");
+      setHours(72);
+      await Promise.all(cluster.nodes.map((each) => each.restart({ program })));
+      await untilAgeingHasRun(node);
+      assert.equal((await describe(node, "jobs")).logStart, 0n);
+      assert.ok(Number((await describe(node, "chat")).keptUntil?.seconds) * 1000 > Date.now() + 95 * 3_600_000);
+    });
+  },
+);
 
 for (const commit of variantsOf(releasedCommits)) {
   test(`the record of outages doesn't rule out a downgrade to ${commit}`, {

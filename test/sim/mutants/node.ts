@@ -86,6 +86,12 @@ export const frequent: readonly Mutant[] = [
     fails: "test/sim/starvation.test.ts > starved nodes",
   },
   {
+    broken: "each stall of a slow node deposes all its leaders",
+    rule: "pauses-extend-timeouts",
+    instead: "return 0;",
+    fails: "test/sim/starvation.test.ts > nodes that stall again and again",
+  },
+  {
     broken: "an uncommitted close outlives its truncation",
     rule: "truncation-undoes-close",
     instead: "",

@@ -5,17 +5,13 @@
 
 export type Remedy = "repair" | "empty folder";
 
-/** What the operator sees in the status. */
-export interface Situation {
-  readonly isStandalone: boolean;
-  /** The cluster has a leader, and a majority without this node. */
-  readonly isReplaceable: boolean;
-}
-
-/** The first remedy whose condition holds. Last resorts, which begin with "Only if", are not remedies. */
-export function remedyIn(advice: string, { isStandalone, isReplaceable }: Situation): Remedy | undefined {
+/**
+ * The first remedy whose condition holds. Last resorts, which begin with "Only if", are not remedies.
+ * @param isReplaceable The cluster has a leader, and a majority without this node.
+ */
+export function remedyIn(advice: string, isReplaceable: boolean): Remedy | undefined {
   for (const sentence of advice.split(/\.\s+/)) {
-    if (sentence.startsWith("Only if") || (sentence.startsWith("For a standalone node") && !isStandalone)) continue;
+    if (sentence.startsWith("Only if")) continue;
     // If `verify` finds corruption, it names `repair`.
     for (const [words] of sentence.matchAll(/"tailrace (repair|verify)|an empty (one|folder|data folder)/g)) {
       if (words.includes("tailrace")) return "repair";

@@ -302,18 +302,18 @@ export class Operator {
 
   /** Does with a node's folder what `advice` says. If that is a repair, and the command declines, its advice is next. */
   async #follow(advice: string, machine: Machine, hasLeader: boolean): Promise<boolean> {
-    const { cluster, salvage, world } = this.#scene;
+    const { salvage, world } = this.#scene;
     const { nodeId, rejection } = machine;
     const isSpare = !this.#voters.includes(nodeId) || this.#voters.length > 2;
-    const situation = { isStandalone: cluster.isStandalone, isReplaceable: hasLeader && isSpare };
-    let remedy = remedyIn(advice, situation);
+    const isReplaceable = hasLeader && isSpare;
+    let remedy = remedyIn(advice, isReplaceable);
     if (remedy === undefined) return false;
     await salvage.note([machine]);
     await machine.switchOff();
     if (remedy === "repair") {
       this.commands.nextStep = "";
       if (await this.commands.repair(machine)) this.lost.add(nodeId);
-      else remedy = remedyIn(this.commands.nextStep, situation);
+      else remedy = remedyIn(this.commands.nextStep, isReplaceable);
     }
     if (remedy === "empty folder") {
       this.#empty(machine);

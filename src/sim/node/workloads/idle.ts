@@ -20,7 +20,7 @@ export default {
     log: { packAtLogs: random.between(3, 8), unusedLogsMax: 0 },
   }),
   start(app) {
-    const { client, random, world } = app;
+    const { client, random } = app;
     const streams = Array.from({ length: 8 }, (_, at) => {
       const name = `many/${at}`;
       return app.feed(name, { count: 2, ...(at % 2 === 0 && { after: () => client.stream(name).close() }) });
@@ -41,13 +41,11 @@ export default {
       await client.stream(`churn/${created++}`).create({ idleTtlMs: random.pick([30_000, 1_000 * hourMs]) });
       if (random.chance(0.5)) await client.stream(`churn/${random.between(0, created - 1)}`).delete();
     });
-    return async () => {
-      await app.eventually("the nodes list other streams", async () => {
+    return () =>
+      app.eventually("the nodes list other streams", async () => {
         const lists = await Promise.all(app.cluster.running.map(({ url }) => namesAt(app, url)));
         return new Set(lists).size > 1 ? lists.join("\n  ") : undefined;
       });
-      world.count("the listings were compared");
-    };
   },
 } satisfies Workload;
 

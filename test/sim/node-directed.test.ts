@@ -27,6 +27,7 @@ import { dataFolder, type Machine } from "../../src/sim/node/machine.ts";
 import type { Operator } from "../../src/sim/node/operator.ts";
 import { openStage, type Stage } from "../../src/sim/node/run.ts";
 import { simulate } from "../../src/sim/node/simulation.ts";
+import namesWorkload from "../../src/sim/node/workloads/names.ts";
 import { World } from "../../src/sim/node/world.ts";
 import { ArchiveService } from "../../src/wire/gen/tailrace/v1/archive_pb.ts";
 import { Consistency } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
@@ -1158,6 +1159,54 @@ for (const [what, shape] of [
       );
       for (const name of created) await app.client.stream(name).delete();
       await app.client.stream("later").create();
+    },
+  );
+}
+
+// Random plans hardly ever fill a journal while this workload runs.
+directed(
+  "the workload names finds no stream after its rejected creations",
+  { options: { log: { snapshotMaxBytes: 2_500 } } },
+  async ({ app, scene: { world } }) => {
+    let count = 0;
+    while (await app.attempt(() => app.client.stream(`s/${count}`).create())) count++;
+    const check = namesWorkload.start(app);
+    await world.sleep(7_000);
+    await check();
+    assert.ok(world.tally.has("a creation was rejected"));
+    while (count > 0) await app.client.stream(`s/${--count}`).delete();
+  },
+);
+
+{
+  // This stands for an older release with a raised `--streams-max`. The nodes read the object at each start.
+  const thresholds = { formerStreamsMax: 200 };
+  directed(
+    "a wiped node gets all inherited streams back, although its new journal is sized for fewer",
+    { voters: 3, options: { thresholds } },
+    async ({ app, operator, scene }) => {
+      const { cluster, world } = scene;
+      const names = Array.from({ length: 18 }, (_, number) => `s/${number}`);
+      await Promise.all(names.map((name) => app.client.stream(name).create()));
+      // The flag is removed, and no creation follows.
+      thresholds.formerStreamsMax = 5;
+      await Promise.all(cluster.running.map((machine) => machine.stop()));
+      await operator.cure();
+      await world.sleep(6_000);
+      const machine = cluster.machineOf("c");
+      await machine.switchOff();
+      operator.wipe(machine);
+      // Without packing, this has room for about 12 streams.
+      machine.journalFileBytes = 16 << 10;
+      machine.switchOn();
+      await operator.cure();
+      await machine.switchOff();
+      const copies = await copiesOn(machine);
+      assert.deepEqual(
+        names.filter((name) => !copies.has(name)),
+        [],
+      );
+      machine.switchOn();
     },
   );
 }

@@ -72,7 +72,10 @@ export default {
       const [stream, { catalogueLosses }] = [app.client.stream(`erased/${count++}`), app.ledger];
       await stream.create().catch((error: unknown) => {
         const { reason, nothingWritten } = app.tolerate(error);
-        if (reason === "LIMIT" && nothingWritten) rejected.add(stream.name);
+        if (reason === "LIMIT" && nothingWritten) {
+          rejected.add(stream.name);
+          app.world.count("a creation was rejected");
+        }
         throw error;
       });
       await stream.delete();

@@ -56,7 +56,7 @@ export function addGroups(program: Command): void {
     examples: [
       "tailrace groups ls",
       "tailrace groups show orders billing",
-      "tailrace groups set orders billing --lease 2m --dead-letters orders/failed --deliveries 5",
+      "tailrace groups set orders billing --lease 2m --dead-letters failed/orders --deliveries 5",
       "tailrace groups rm orders billing",
     ],
   });
@@ -70,7 +70,7 @@ export function addGroups(program: Command): void {
       With --to, the group discards its leases and acknowledgements, and continues at that position.`,
     examples: [
       "tailrace groups set orders billing --lease 2m",
-      "tailrace groups set orders billing --dead-letters orders/failed --deliveries 5",
+      "tailrace groups set orders billing --dead-letters failed/orders --deliveries 5",
       "tailrace groups set orders billing --to earliest",
     ],
   })

@@ -19,6 +19,7 @@ import { StreamService } from "../../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { TestAuthority } from "../../support/certificates.ts";
 import { temporaryFolder } from "../../support/data-folder.ts";
 import { encodePart, signingKey } from "../../support/key-server.ts";
+import { isLong } from "../../support/long.ts";
 import { allRpcs, pageOperations, requestOn, restRpcs, rpcRequirements } from "../support/all-rpcs.ts";
 import type { Outcome } from "../support/callers.ts";
 import { detailIn, rawRequest } from "../support/raw-call.ts";
@@ -253,9 +254,12 @@ describe("every RPC has a requirement", () => {
   });
 });
 
-for (const { name, gets, make } of kinds) {
+for (const [at, { name, gets, make }] of kinds.entries()) {
+  // Invalid credentials differ only before the protocol matters, so in the quick tier each takes another protocol.
+  const isInvalid = gets === "unauthenticated" && name !== "no credential";
+  const protocols = rpcProtocols.filter((_, each) => isLong || !isInvalid || each === at % rpcProtocols.length);
   describe(name, () => {
-    for (const protocol of rpcProtocols) {
+    for (const protocol of protocols) {
       test(`gets ${gets} from every RPC over ${protocol}`, async () => {
         const caller = new RpcCaller(node.url, protocol, await make());
         const verdicts: Record<string, string> = {};

@@ -77,6 +77,7 @@ test("a token reads what it was created for, until it is revoked", { timeout }, 
   const denied = await run({ token }, ["read", "news"]);
   assert.equal(denied.code, 1);
   assert.match(denied.stderr, new RegExp(`the access token "token:${id}" was not created for this operation`));
+  assert.match(denied.stderr, /another one with ("view" or )?"read"/);
 
   const listed = await run(admin, ["tokens", "ls"]);
   const [head = "", row = ""] = listed.stdout.split("\n");

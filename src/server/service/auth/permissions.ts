@@ -244,15 +244,16 @@ export class Permissions {
     if (name === anonymous.name) return noCredential(this.checkedCredentials, facts);
     const verb = asked ?? verbs[operation] ?? operation;
     const what = stream === undefined ? `Cannot ${verb} the cluster` : `Cannot ${verb} stream "${stream}"`;
+    const granted = grantNames[operation] ?? `"${operation}"`;
     if (!isWithin(caller.subject, operation, stream)) {
       const why =
         creator === undefined
           ? `the scope of the token of "${name}" doesn't include this operation${stream === undefined ? "" : " on this stream"}`
           : `the access token "${name}" was not created for this operation`;
-      return new TailraceError("denied", { what, why, todo: "Ask the token's creator for another one" }, facts);
+      const todo = `Ask the token's creator for another one with ${granted}`;
+      return new TailraceError("denied", { what, why, todo }, facts);
     }
     const orCreator = creator === undefined ? "" : ` or to its creator "${creator.name}"`;
-    const granted = grantNames[operation] ?? `"${operation}"`;
     const why = `no rule of the access policy grants ${granted} to "${name}"${orCreator}`;
     const todo =
       this.#access.nearMiss(caller.subject, operation, stream) ?? "Ask an administrator of the cluster to allow it";

@@ -206,4 +206,10 @@ describe("assemble()", () => {
     const { cluster } = assemble([answer({ leaderless: 5000n, leaderlessStreams: names }, { id: "a" })], []);
     assert.equal(cluster.leaderless, 5000n);
   });
+
+  test("a truncated list counts whatever its length, without the streams that a node claims to lead", () => {
+    const reported = { leaderless: 5000n, leaderlessStreams: [{ name: "x" }, { name: "y" }] };
+    const answers = [answer(reported, { id: "a" }), answer({}, { id: "b", isSelf: true, leadsStreams: ["y"] })];
+    assert.equal(assemble(answers, []).cluster.leaderless, 4999n);
+  });
 });

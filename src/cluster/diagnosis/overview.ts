@@ -113,7 +113,10 @@ function clusterOf(responses: readonly StatusResponse[], own: ReadonlyMap<string
     if (led.has(name) || (name === metaName && newest.leader !== "")) continue;
     leaderless.set(name, newerReport(stream, leaderless.get(name) ?? stream));
   }
-  const most = Math.max(0, ...clusters.map(({ leaderless: count }) => Number(count)));
+  // The nodes' lists may be truncated. Their unnamed streams overlap, so the largest count is the best estimate.
+  const counts = clusters.map(({ leaderless: count, leaderlessStreams: named }) => {
+    return Number(count) - named.filter(({ name }) => !leaderless.has(name)).length;
+  });
   const downgrade = combinedDowngrade(clusters.flatMap((cluster) => cluster.downgrade ?? []));
   return {
     ...newest,
@@ -126,8 +129,7 @@ function clusterOf(responses: readonly StatusResponse[], own: ReadonlyMap<string
     underReplicated: clusters.reduce((sum, { underReplicated }) => sum + underReplicated, 0n),
     underReplicatedStreams: [...new Set(clusters.flatMap((cluster) => cluster.underReplicatedStreams))].sort(),
     leaderlessStreams: [...leaderless.values()],
-    // If the list of names is truncated, the largest reported count is the best estimate.
-    leaderless: BigInt(leaderless.size < namesMax ? leaderless.size : most),
+    leaderless: BigInt(Math.max(leaderless.size, ...counts)),
   };
 }
 

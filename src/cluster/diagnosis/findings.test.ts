@@ -318,7 +318,7 @@ const cases: readonly Case[] = [
     nodes: { b: { lag: create(LagSchema, { stream: "orders", streams: 3n }) } },
     expected: [
       "warning: Node b is getting a copy of orders, and is behind in 2 other streams | " +
-        "Check again in a while. If the copy never starts, see that node's log: the node must be able to reach the leader's peer port. " +
+        "Check again in a while, and meanwhile don't stop another node. If the copy never starts, see that node's log: the node must be able to reach the leader's peer port. " +
         'After a repair, "tailrace cluster recover" shows whether the stream has lost its majority',
     ],
   },

@@ -416,9 +416,10 @@ function lagging(overview: Overview, { id, lag }: Server): Finding[] {
   if (server && (!isUp(overview, server) || server.blockedSerialNumber !== "")) return [];
   const { ms = 0n, batches = 0n, bytes, stream, streams, reason } = lag;
   if (lag.batches === undefined && reason === LagReason.UNSPECIFIED) {
+    const meanwhile = server?.role === ServerRole.OBSERVER ? "" : ", and meanwhile don't stop another node";
     const more = streams > 1n ? `, and is behind in ${counted(streams - 1n, "other stream")}` : "";
     const todo =
-      "Check again in a while. If the copy never starts, see that node's log: the node must be able to reach the leader's peer port. " +
+      `Check again in a while${meanwhile}. If the copy never starts, see that node's log: the node must be able to reach the leader's peer port. ` +
       'After a repair, "tailrace cluster recover" shows whether the stream has lost its majority';
     return [warning(`Node ${id} is getting a copy of ${stream}${more}`, todo)];
   }

@@ -160,6 +160,18 @@ describe("assemble()", () => {
     }
   });
 
+  test("a node that lacks most streams by its own count is catching up, although it doesn't follow in a few", () => {
+    const lagWith = (lacking: bigint) => {
+      const own = { id: "c", isSelf: true, lag: { stream: "idle", streams: lacking } };
+      const seen = { id: "c", lag: { stream: "awake", ms: 60_000n, streams: 5n, reason: LagReason.NOT_FOLLOWING } };
+      const { stream, reason, streams } =
+        find(assemble([answer({}, seen), answer({}, own)], []).servers, "c").lag ?? {};
+      return [stream, reason, streams];
+    };
+    assert.deepEqual(lagWith(200_000n), ["idle", LagReason.UNSPECIFIED, 200_005n]);
+    assert.deepEqual(lagWith(2n), ["awake", LagReason.NOT_FOLLOWING, 7n]);
+  });
+
   test("a stream has no leader if no node claims to lead it", () => {
     const leaderless = (...names: string[]) => ({
       leader: "a",

@@ -161,7 +161,8 @@ function rank({ term, leader }: Cluster): number {
 function serverOf(first: Server, own: Server | undefined, rows: readonly Server[], cluster: Cluster): Server {
   const isVoter = cluster.voters.includes(first.id);
   const { lag: _, ...rest } = first;
-  const lag = worstLag(rows.flatMap((row) => row.lag ?? []));
+  const lags = rows.flatMap((row) => row.lag ?? []);
+  const lag = worstLag(lags, own?.lag);
   const itself = own && { leads: own.leads, leadsStreams: own.leadsStreams, version: own.version };
   // If the node didn't answer (it isn't serving clients, or can't be reached from here), use the health that it has
   // reported to its peers.
@@ -186,12 +187,16 @@ function serverOf(first: Server, own: Server | undefined, rows: readonly Server[
 /**
  * Returns the largest lag, with the total number of lagging streams. Each node reports only the streams that it leads,
  * so the nodes' counts can be added up.
+ * @param own The streams that the node itself knows it lacks. It is one of `lags`.
  */
-function worstLag(lags: readonly Lag[]): Lag | undefined {
+function worstLag(lags: readonly Lag[], own: Lag | undefined): Lag | undefined {
+  const streams = lags.reduce((sum, lag) => sum + lag.streams, 0n);
+  // A new disk is filled stream by stream. The leaders of the few awake streams would blame the network for all of them.
+  if (own && 2n * own.streams > streams) return { ...own, streams };
   // A copy that hasn't started may be a lost one. A lag of some milliseconds in another stream must not hide it.
   const msOf = ({ ms, batches }: Lag) => Number(ms ?? (batches === undefined ? unstartedLagMs : 0));
   const [worst] = lags.toSorted(
     (a, b) => msOf(b) - msOf(a) || Number(b.batches ?? 0n) - Number(a.batches ?? 0n) || b.reason - a.reason,
   );
-  return worst && { ...worst, streams: lags.reduce((sum, { streams }) => sum + streams, 0n) };
+  return worst && { ...worst, streams };
 }

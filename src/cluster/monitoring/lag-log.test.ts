@@ -21,5 +21,5 @@ test("a full node doesn't claim to have caught up when its replica falls asleep"
   assert.match(lines[0] ?? "", /^This node is 6 batches behind node "b" in orders/);
   isFull = false;
   await clock.pass(10_000);
-  assert.deepEqual(lines.slice(1), ["This node has caught up in all its streams"]);
+  assert.deepEqual(lines.slice(1), ["This node has caught up in the streams that were behind"]);
 });

@@ -78,7 +78,7 @@ export class LagLog {
       );
     } else if (streams === 0 && this.#warnedAtMs !== undefined && !isFull()) {
       this.#warnedAtMs = undefined;
-      logger.info("This node has caught up in all its streams");
+      logger.info("This node has caught up in the streams that were behind");
     }
   }
 }

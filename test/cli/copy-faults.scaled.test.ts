@@ -146,6 +146,19 @@ test("the progress counts the records that are left, and the streams in each sta
   assert.match((await ended).stdout.toString(), /^copied 4 records .*: 2 streams complete/);
 });
 
+test("the progress names no rest before the source is listed whole", options, async () => {
+  for (const name of ["paged/a", "paged/b"]) await source.append(name, "a");
+  const { nextPageToken } = await source.client().streams.listStreams({ prefix: "paged/", pageSize: 1 });
+  const shown = Promise.withResolvers<void>();
+  using slow = await relayTo(source.url(), StreamService.method.listStreams, (page, index) =>
+    index === 0 ? Object.assign(page, { streams: page.streams.slice(0, 1), nextPageToken }) : shown.promise,
+  );
+  const { stderr, ended } = startCli(target.url(), ["copy", "paged/*", "--from", slow.url]);
+  const line = /^tailrace: copied 1 record \(\d+ B\): 1 of 1 stream up to date, and more are being listed$/m;
+  await until(() => line.test(stderr()), stderr).finally(shown.resolve);
+  assert.match((await ended).stdout.toString(), /^copied 2 records .*: 2 streams complete/);
+});
+
 longTest("a follower doesn't count an unavailable stream as up to date", options, async () => {
   for (const name of ["some/lost", "some/served"]) await source.append(name, "a");
   using partial = await relayTo(source.url(), StreamService.method.listStreams, ({ streams: [lost] }) => {

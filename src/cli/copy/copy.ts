@@ -121,6 +121,8 @@ class Run {
   readonly #jobs = new Map<string, Job>();
   /** What remains of the jobs that a single pass has finished. */
   readonly #ended = { complete: 0, failed: 0, fenced: [] as Fenced[] };
+  /** Until then, the counts cover only a part of the streams. */
+  #isListed = false;
   /** Ends the whole command. */
   #fail: (error: unknown) => void = () => {};
 
@@ -189,6 +191,7 @@ class Run {
         if (follows) for (const { name } of streams) names.add(name);
         else await this.#endJobs(jobsMax);
       }
+      this.#isListed = true;
       if (count === 0 && isFirst) {
         const why = `the source has no stream that matches ${this.#pattern}, and that you may view`;
         if (!follows) throw new CommandError(`${why}.`, exitCodes.notFound);
@@ -290,7 +293,9 @@ class Run {
     const { complete, failed } = this.#ended;
     const [total, stopped] = [jobs.length + complete + failed, failed + jobs.filter((job) => job.stopped).length];
     const streams = `${formatCount(total - behind.length - stopped)} of ${counted(total, "stream")} up to date`;
-    return `copied ${this.#amount()}, up to ${formatCount(left)} to go: ${streams}${stopped > 0 ? `, ${formatCount(stopped)} stopped` : ""}`;
+    const counts = `${streams}${stopped > 0 ? `, ${formatCount(stopped)} stopped` : ""}`;
+    if (!this.#isListed) return `copied ${this.#amount()}: ${counts}, and more are being listed`;
+    return `copied ${this.#amount()}, up to ${formatCount(left)} to go: ${counts}`;
   }
 }
 

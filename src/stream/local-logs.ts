@@ -29,6 +29,8 @@ export interface LocalLogsOptions {
 export const logsAtOnceMax = 256;
 /** A pass lets other tasks run after this many batches. */
 const batchesPerTask = 16;
+/** A cluster node's first pass delays its start, so it leaves further missing logs to the next one. */
+const startBatchesMax = 4;
 
 export class LocalLogs {
   readonly #options: LocalLogsOptions;
@@ -43,6 +45,7 @@ export class LocalLogs {
   /** Where the next pass begins to create logs. A log that can't be created must not hold up the later ones. */
   #createFromId = 0;
   #creating = 0;
+  #isFirstPass = true;
   #pass: Promise<void> | undefined;
   #isStopped = false;
 
@@ -118,7 +121,10 @@ export class LocalLogs {
     // Open all logs before any is created: a group that isn't open counts as absent once the catalogue is known.
     await this.#inBatches(this.#unsettled, 0, (ids) => this.#open(ids));
     logs.known(meta.catalogue.end);
-    this.#createFromId = await this.#inBatches(this.#unsettled, this.#createFromId, (ids) => this.#create(ids));
+    let batchesLeft = this.#isFirstPass && !logs.isStandalone ? startBatchesMax : Number.POSITIVE_INFINITY;
+    this.#isFirstPass = false;
+    const create = async (ids: readonly number[]) => (await this.#create(ids)) && --batchesLeft > 0;
+    this.#createFromId = await this.#inBatches(this.#unsettled, this.#createFromId, create);
   }
 
   async #removeStrays(): Promise<void> {

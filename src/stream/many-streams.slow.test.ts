@@ -116,3 +116,20 @@ test("missing logs are created in batches once the catalogue is current, and the
   assert.deepEqual([await visitsOfPass(), [...wiped.groups()].length], [0, 901]);
   streams.stop();
 });
+
+test("a cluster node that lacks thousands of logs starts before it has created them all", async () => {
+  const folder = new MemoryFolder();
+  const first = await streamsOf(folder);
+  await createStreams(first, 2_000);
+  for (const { id } of first.catalogue.streams()) await folder.remove(id);
+  first.stop();
+
+  const wiped = folder.reopen();
+  const logs: Replicas = new StandaloneReplicas(wiped, defaultLimits);
+  Object.assign(logs, { isStandalone: false, holds: () => true });
+  const streams = await streamsOf(wiped, { logs });
+  assert.equal([...wiped.groups()].length, 1 + 4 * logsAtOnceMax);
+  await streams.reconcile();
+  assert.equal([...wiped.groups()].length, 2_001);
+  streams.stop();
+});

@@ -16,7 +16,7 @@ import {
   resetCodes,
 } from "./exchange.ts";
 import { HeldRequest } from "./held-request.ts";
-import { chunkOf, framedMaxBytes } from "./http1-chunks.ts";
+import { writeChunk } from "./http1-chunks.ts";
 
 export type Incoming = http.IncomingMessage | http2.Http2ServerRequest;
 export type Outgoing = http.ServerResponse | http2.Http2ServerResponse;
@@ -187,8 +187,9 @@ export class NodeExchange extends Exchange {
 
   protected sendPiece(piece: Uint8Array): boolean {
     const socket = this.#chunkSocket;
-    if (socket?.writable && piece.length > 0 && piece.length <= framedMaxBytes && !this.#outgoing.writableEnded) {
-      return socket.write(chunkOf(piece)) || this.#awaitDrain(socket);
+    // All chunks must take this way, or none: Node holds back those that it frames, so later ones would overtake them.
+    if (socket?.writable && !this.#outgoing.writableEnded) {
+      return piece.length === 0 || writeChunk(socket, piece) || this.#awaitDrain(socket);
     }
     const outgoing = this.#outgoing;
     // The two kinds of `write` have different signatures, so their union can't be called.

@@ -168,8 +168,8 @@ describe("assemble()", () => {
         find(assemble([answer({}, seen), answer({}, own)], []).servers, "c").lag ?? {};
       return [stream, reason, streams];
     };
-    assert.deepEqual(lagWith(200_000n), ["idle", LagReason.UNSPECIFIED, 200_005n]);
-    assert.deepEqual(lagWith(2n), ["awake", LagReason.NOT_FOLLOWING, 7n]);
+    assert.deepEqual(lagWith(200_000n), ["idle", LagReason.UNSPECIFIED, 200_000n]);
+    assert.deepEqual(lagWith(2n), ["awake", LagReason.NOT_FOLLOWING, 5n]);
   });
 
   test("a stream has no leader if no node claims to lead it", () => {

@@ -187,12 +187,12 @@ function serverOf(first: Server, own: Server | undefined, rows: readonly Server[
 /**
  * Returns the largest lag, with the total number of lagging streams. Each node reports only the streams that it leads,
  * so the nodes' counts can be added up.
- * @param own The streams that the node itself knows it lacks. It is one of `lags`.
+ * @param own The streams that the node itself knows it lacks. It is one of `lags`, and overlaps the others.
  */
 function worstLag(lags: readonly Lag[], own: Lag | undefined): Lag | undefined {
-  const streams = lags.reduce((sum, lag) => sum + lag.streams, 0n);
+  const streams = lags.reduce((sum, lag) => (lag === own ? sum : sum + lag.streams), 0n);
   // A new disk is filled stream by stream. The leaders of the few awake streams would blame the network for all of them.
-  if (own && 2n * own.streams > streams) return { ...own, streams };
+  if (own && own.streams > streams) return own;
   // A copy that hasn't started may be a lost one. A lag of some milliseconds in another stream must not hide it.
   const msOf = ({ ms, batches }: Lag) => Number(ms ?? (batches === undefined ? unstartedLagMs : 0));
   const [worst] = lags.toSorted(

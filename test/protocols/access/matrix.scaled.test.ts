@@ -141,7 +141,7 @@ longTest(
     const excuses: MatrixOptions["excuses"] = ({ code, text }, { rpc, isScoped }) => {
       // The older node lacks some RPCs and fields.
       if (code === "unimplemented")
-        return /Quota|Stranded|Finalize|KeepAlive|Snapshot|AppendMany|ResumeRetention/.test(rpc);
+        return /Quota|Stranded|Finalize|KeepAlive|Snapshot|AppendMany|ResumeRetention|ListIdleLogs/.test(rpc);
       if (rpc.endsWith("Snapshot") && /\/v1\/snapshots|SNAPSHOT_NOT_FOUND/.test(text)) return code === "not_found";
       if (rpc === "KeepAlive" && text.includes("/v1/keep-alive")) return code === "not_found";
       if (/Invalid (order|preview_bytes)/.test(text)) return true;

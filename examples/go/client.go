@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log"
 	"net/url"
 	"slices"
 	"time"
@@ -26,6 +27,7 @@ const (
 	// An idle tail gets a heartbeat, and a worker an empty response, after this time.
 	heartbeatMs = 1000
 	retryPause  = 100 * time.Millisecond
+	logPause    = 30 * time.Second
 )
 
 var errSilent = status.Errorf(codes.DeadlineExceeded, "the node was silent for %v", silenceMax)
@@ -41,6 +43,7 @@ type Client struct {
 	isTokenNew  bool
 	nodes       []string
 	node        string
+	loggedAt    time.Time
 	connections map[string]*grpc.ClientConn
 	producers   map[string]*pb.Producer
 }
@@ -162,7 +165,7 @@ func (c *Client) unary(ctx context.Context, request func(context.Context, *grpc.
 
 // call retries a request until it succeeds, or fails with an error that any other node would return too.
 func (c *Client) call(ctx context.Context, request func(context.Context, *grpc.ClientConn) error) error {
-	for {
+	for failures := 0; ; {
 		node, err := c.connection()
 		if err != nil {
 			return err
@@ -187,6 +190,11 @@ func (c *Client) call(ctx context.Context, request func(context.Context, *grpc.C
 		case code == codes.ResourceExhausted && detail.GetRetryAfterMs() > 0:
 		// A node that stops ends tails with EOF.
 		case code == codes.Unavailable || code == codes.DeadlineExceeded || err == io.EOF:
+			// An untrusted certificate looks like an outage, and waiting won't end it.
+			if failures++; failures > len(c.nodes) && time.Since(c.loggedAt) > logPause {
+				log.Printf("%s failed, trying again: %v", c.node, err)
+				c.loggedAt = time.Now()
+			}
 			c.node = c.nodes[(slices.Index(c.nodes, c.node)+1)%len(c.nodes)]
 			// The token may expire during the outage.
 			c.isTokenNew = false

@@ -13,4 +13,7 @@ export const pool = new pg.Pool(database).on("error", (error) => console.error(`
 export const tailrace = connect((process.env.TAILRACE_SERVER ?? "http://127.0.0.1:8400").split(","), {
   token: process.env.TAILRACE_TOKEN,
   waitForNode: true,
+  onConnection: (connection) => {
+    if (connection.state === "offline") console.error(`Waiting for tailrace: ${connection.error.message}`);
+  },
 });

@@ -85,6 +85,11 @@ describe("the program in Go", needsGo, () => {
     },
   );
 
+  test("says why it keeps trying after a failed TLS handshake", options, async () => {
+    const nodes = node.urls.map((url) => url.replace("http:", "https:"));
+    await start(["tail", "orders/1", "0"], { nodes }).untilPrinted("tls: ");
+  });
+
   test("leaves a silent node long before its pings would notice", options, async () => {
     using link = await startLink(node.urls[0] ?? "");
     const nodes = [link.url, ...node.urls];

@@ -118,6 +118,13 @@ describe("the outbox", { ...needsPostgres, ...needsPrograms("psql"), ...needs(do
     await until(async () => (await rowsOf("select cents from order_totals"))[0]?.cents === "3600");
   });
 
+  test("says why it waits after a failed TLS handshake", options, async () => {
+    shell.env["TAILRACE_SERVER"] = node.urls[0]?.replace("http:", "https:");
+    const waiting = start("project.ts");
+    shell.env["TAILRACE_SERVER"] = node.urls[0];
+    await waiting.untilPrinted("Waiting for tailrace: ").finally(() => waiting.end("SIGKILL"));
+  });
+
   test("counts a stream that is copied back only once", options, async () => {
     await tailrace.stream("orders/7").fork("saved-order");
     await tailrace.stream("orders/7").delete();

@@ -594,6 +594,25 @@ describe("retention", () => {
     },
   );
 
+  directed("goes on if the credit for an outage shrinks while a page is on its way", async (cluster) => {
+    const ledger = await cluster.create({ localRetentionBytes: 1, retentionAgeS: 1 });
+    await cluster.until("the stream has a leader", () => cluster.leaderOf(ledger.id));
+    const { retention } = cluster.stream(ledger).log;
+    retention.keptUntilMicros = () => Number.POSITIVE_INFINITY;
+    await cluster.fill(ledger, 60);
+    await cluster.untilEvicted(ledger);
+    const { end } = cluster.list(ledger).entries[0] ?? assert.fail("the list has no page");
+    // The page is kept when the search chooses it, and has expired when it arrives.
+    let keptFromMicros = end.appendTimeMicros;
+    retention.keptUntilMicros = (micros) => {
+      const isKept = micros >= keptFromMicros;
+      if (micros === end.appendTimeMicros) keptFromMicros = micros + 1;
+      return isKept ? Number.POSITIVE_INFINITY : 0;
+    };
+    await cluster.fill(ledger, 1);
+    await cluster.until("the page's pieces expire", () => ledger.logStart >= end.offset);
+  });
+
   directed("goes on for archived records after the local retention is cleared", async (cluster) => {
     const ledger = await cluster.archived();
     await cluster.set(ledger, { localRetentionBytes: 0 });

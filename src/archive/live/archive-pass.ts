@@ -210,8 +210,13 @@ export class ArchivePass {
     // rule count-bytes-once: segments that are both archived and local would count twice, and retention would keep less
     const endBytes = endOf(list).bytes + unarchivedBytesOf(this.#replica, list);
     const cutoffBytes = retentionBytes === 0 ? 0 : endBytes - retentionBytes;
-    const isKept: IsPast = ({ offset, bytes, appendTimeMicros }) =>
-      offset > baseOffset || (bytes > cutoffBytes && keptUntil(appendTimeMicros) >= nowMicros);
+    // The credit for an outage can shrink during the search. A page that was found kept must still have a kept piece.
+    let keptIndex = Number.POSITIVE_INFINITY;
+    const isKept: IsPast = ({ index, offset, bytes, appendTimeMicros }) => {
+      if (offset > baseOffset || (bytes > cutoffBytes && keptUntil(appendTimeMicros) >= nowMicros))
+        keptIndex = Math.min(keptIndex, index);
+      return index >= keptIndex;
+    };
     const { end } = list.first.piece;
     if (isKept(end)) {
       if (retentionAgeS > 0) this.#wakeAt(keptUntil(end.appendTimeMicros));

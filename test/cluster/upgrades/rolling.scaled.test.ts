@@ -112,7 +112,7 @@ longTest("a downgrade is not possible after cluster recover", options, async () 
   }
   await cluster.node(2).end("SIGKILL");
   await untilPrints(cluster.node(0), ["cluster", "recover", "n2", "--accept-loss"], / recovered$/m);
-  const blocked = /downgrade to any release: not possible, because a stream was repaired/;
+  const blocked = /downgrade to 0\.1\.0: not possible, because disks were declared lost/;
   await untilPrints(cluster.node(1), ["cluster", "status"], blocked);
   await assert.rejects(restart(cluster.node(2), cliCommand), /was declared lost/);
 });

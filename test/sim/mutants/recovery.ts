@@ -89,7 +89,7 @@ export const recovery: Mutants = {
     {
       broken: "a node that is too old for plans recovers without one",
       rule: "plan-does-not-accept-loss",
-      instead: "return { lostNodeIds: [...lostNodes], acceptLoss: true };",
+      instead: "return { lostNodeIds: [...plan.lostNodes], acceptLoss: true };",
       fails: "src/cluster/diagnosis/recovery.test.ts > a node that ignores the plan",
     },
     {

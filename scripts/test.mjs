@@ -16,7 +16,7 @@ import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { staticChecks } from "./checks.mjs";
 import { buildExecutable } from "./executable.mjs";
-import { buildConsole, report, shortRunEnvironment } from "./run.mjs";
+import { report, shortRunEnvironment } from "./run.mjs";
 import { runTestFiles } from "./test-files.mjs";
 import { printSummary } from "./test-summary.mjs";
 import { filesAt, tiers } from "./tiers.mjs";
@@ -64,8 +64,6 @@ async function readArguments() {
 async function withExecutable(runTests) {
   // When a test starts this runner, everything is already built.
   if (process.env.TAILRACE_TEST_EXECUTABLE !== undefined) return await runTests();
-  // The long tests run the sources, so that both are tested.
-  if (isLong) return await buildConsole().then(runTests);
   const folder = await mkdtemp(join(tmpdir(), "tailrace-executable-"));
   // A signal ends the run with an exit, too.
   process.once("exit", () => rmSync(folder, { recursive: true }));

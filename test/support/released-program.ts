@@ -8,7 +8,7 @@ const executable = process.env["TAILRACE_TEST_EXECUTABLE"];
 
 /**
  * The command line of a release, or none if tests can't run it. Like the current version, it is an executable in the
- * shorter tiers. The first file of a run that needs it builds it.
+ * tiers. The first file of a run that needs it builds it.
  */
 export function releasedProgram(commit = releasedCommit): string[] {
   if (!hasReleased(commit)) return [];

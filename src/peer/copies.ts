@@ -24,6 +24,8 @@ export interface StreamCopy {
   readonly isLed: boolean;
   /** Set if the node has found corruption in the log, and has not repaired it yet. */
   readonly isCorrupt?: true;
+  /** Set if the node is about to load the log, which may find it corrupt. */
+  readonly isLoading?: true;
 }
 
 /** No stream can resume from a placeholder. It only shows which replica its disk has now. */
@@ -178,7 +180,7 @@ function nodeIn({ disk, epochs, catalogueEnd, dataFolder }: ListCopiesResponse):
   };
 }
 
-function copyIn({ group, replica, voters, term, endIndex, endOffset, isLed, isCorrupt }: Copy): StreamCopy {
+function copyIn({ group, replica, voters, term, endIndex, endOffset, isLed, isCorrupt, isLoading }: Copy): StreamCopy {
   return {
     group: toPosition(group, "group"),
     replica,
@@ -186,6 +188,7 @@ function copyIn({ group, replica, voters, term, endIndex, endOffset, isLed, isCo
     term: toPosition(term, "term"),
     isLed,
     ...(isCorrupt && { isCorrupt }),
+    ...(isLoading && { isLoading }),
     endIndex: toPosition(endIndex, "end_index"),
     endOffset: toPosition(endOffset, "end_offset"),
   };

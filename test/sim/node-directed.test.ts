@@ -104,6 +104,29 @@ for (const [what, share] of [
   });
 }
 
+directed("a corrupt log is kept while the other voters have not read theirs", { voters: 3 }, async (stage) => {
+  const { app, operator, scene } = stage;
+  app.feed("s", { count: 8, paddingMin: 400_000, paddingMax: 400_000, segmentMaxBytes: 1 << 20 });
+  await Promise.all(scene.loops);
+  const machines = scene.cluster.running;
+  await Promise.all(machines.map((machine) => machine.switchOff()));
+  for (const machine of machines) {
+    const { id } = present((await copiesOn(machine)).get("s"), "the node has the stream");
+    machine.disk.remove(present(filesOf(machine, id)[1], "the stream has several segments").path);
+    operator.damaged.add(machine);
+  }
+  scene.ledger.hasDamage = true;
+  scene.salvage.forget();
+  const [first, ...others] = machines as [Machine, ...Machine[]];
+  for (const { disk } of others) disk.slowness = 1_000;
+  for (const machine of machines) machine.switchOn();
+  await scene.world.sleep(20_000);
+  for (const { disk } of others) disk.slowness = 1;
+  await first.switchOff();
+  assert.equal((await copiesOn(first)).get("s")?.isIntact, false);
+  first.switchOn();
+});
+
 directed("a backup doesn't combine a cursor from before a repair with records from after it", {}, async (stage) => {
   const { app, operator, scene } = stage;
   const machine = scene.cluster.machineOf("a");

@@ -14,6 +14,7 @@ const cases: [string, StreamCopy[], boolean][] = [
   ["no copy", [], false],
   ["one voter and an observer", [copy("a"), copy("o")], false],
   ["a majority with a corrupt copy", [copy("a"), copy("b", { isCorrupt: true })], false],
+  ["a majority with a copy that is still loading", [copy("a"), copy("b", { isLoading: true })], false],
   ["a majority that lacks committed batches", [copy("a", behind), copy("b", behind)], false],
   ["a majority of former voters", [copy("a", behind), copy("b", { voters: ["c", "d", "e"] })], false],
   ["the copies of another stream", [copy("a", { group: 2 }), copy("b", { group: 2 })], false],

@@ -78,6 +78,7 @@ function isHeldBy(copies: readonly StreamCopy[], log: KeptLog | undefined): bool
   if (newest === undefined || log === undefined) return false;
   // A copy that is behind may name voters that the stream has left. A recovered one is shorter, but has a later term.
   if (newest.endIndex < log.knownCommit && newest.term <= log.vote.term) return false;
-  const intact = copies.filter(({ replica, isCorrupt }) => !isCorrupt && newest.voters.includes(replica));
+  // Nodes that start together may have the same damage, which each finds only when it loads the log.
+  const intact = copies.filter((copy) => !copy.isCorrupt && !copy.isLoading && newest.voters.includes(copy.replica));
   return 2 * intact.length > newest.voters.length;
 }

@@ -71,7 +71,9 @@ function storedCopy(driver: RaftDriver, log: LogFacts, stream: StoredStream | un
   // The log grows while it is closed to become the sole voter. That must not void the recovery's decision.
   const ownEnd = isEmpty && chosen?.endIndex !== index ? 0 : index;
   const endIndex = chosen && !added ? chosen.endIndex : ownEnd;
-  return { group, replica, voters, term, endIndex, endOffset, isLed };
+  const copy = { group, replica, voters, term, endIndex, endOffset, isLed };
+  // A sole voter's guard may delay its load until another node has rebuilt its own copy.
+  return isDormant || isSoleVoter ? copy : { ...copy, isLoading: true };
 }
 
 /**

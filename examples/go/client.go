@@ -27,7 +27,6 @@ const (
 	// An idle tail gets a heartbeat, and a worker an empty response, after this time.
 	heartbeatMs = 1000
 	retryPause  = 100 * time.Millisecond
-	logPause    = 30 * time.Second
 )
 
 var errSilent = status.Errorf(codes.DeadlineExceeded, "the node was silent for %v", silenceMax)
@@ -43,7 +42,7 @@ type Client struct {
 	isTokenNew  bool
 	nodes       []string
 	node        string
-	loggedAt    time.Time
+	hasReached  bool
 	connections map[string]*grpc.ClientConn
 	producers   map[string]*pb.Producer
 }
@@ -115,7 +114,7 @@ func (c *Client) Tail(ctx context.Context, stream string, offset uint64, handle 
 				break
 			}
 			watchdog.Stop()
-			c.isTokenNew = false
+			c.isTokenNew, c.hasReached = false, true
 			if heartbeat := frame.GetHeartbeat(); heartbeat != nil {
 				streamID = &heartbeat.StreamId
 			}
@@ -178,7 +177,7 @@ func (c *Client) call(ctx context.Context, request func(context.Context, *grpc.C
 		detail := ErrorDetail(err)
 		switch code := status.Code(err); {
 		case err == nil:
-			c.isTokenNew = false
+			c.isTokenNew, c.hasReached = false, true
 			return nil
 		case code == codes.Unauthenticated && c.NewToken != nil:
 			c.token = ""
@@ -190,10 +189,9 @@ func (c *Client) call(ctx context.Context, request func(context.Context, *grpc.C
 		case code == codes.ResourceExhausted && detail.GetRetryAfterMs() > 0:
 		// A node that stops ends tails with EOF.
 		case code == codes.Unavailable || code == codes.DeadlineExceeded || err == io.EOF:
-			// An untrusted certificate looks like an outage, and waiting won't end it.
-			if failures++; failures > len(c.nodes) && time.Since(c.loggedAt) > logPause {
-				log.Printf("%s failed, trying again: %v", c.node, err)
-				c.loggedAt = time.Now()
+			// A wrong address or an untrusted certificate looks like an outage, but waiting won't end it.
+			if failures++; failures == 2*len(c.nodes) && !c.hasReached {
+				log.Printf("no node has answered yet, trying again: %v", err)
 			}
 			c.node = c.nodes[(slices.Index(c.nodes, c.node)+1)%len(c.nodes)]
 			// The token may expire during the outage.

@@ -182,6 +182,7 @@ describe("all good records arrive", () => {
 });
 
 describe("bad records become dead letters while others succeed", () => {
+  const count = isLong ? 200 : 60;
   const cases: readonly [name: string, Model, values: string[], seconds: number, Partial<SubscriptionSettings>?][] = [
     ["one", badRecords(), ["bad"], 15],
     ["with Retry-After", badRecords(response(503, 1_000)), ["bad"], 30],
@@ -193,7 +194,7 @@ describe("bad records become dead letters while others succeed", () => {
       30,
       { concurrency: 1 },
     ],
-    ["every fourth", badRecords(), range(200).map((value, at) => (at % 4 ? value : `bad${at}`)), 200],
+    ["every fourth", badRecords(), range(count).map((value, at) => (at % 4 ? value : `bad${at}`)), count],
     ["in a batch", badRecords(), [...range(5), "bad", "last"], 60, { batch: 10, deliveriesMax: 2 }],
     ["in one of two ordered streams", badRecords(), ["1", "bad", "2"], 10, { ordersStream: true }],
     ["under overload", (request) => badRecords()(request) || slots(3, 503)(request), ["bad", ...range(100)], 90],
@@ -230,7 +231,7 @@ describe("a bad record", () => {
   });
 
   const count = 300;
-  for (const every of [2, count]) {
+  for (const every of isLong ? [2, count] : [count]) {
     test(`among every ${every} is charged while the backlog lasts`, options, async () => {
       const world = await start(badRecords());
       await world.append("orders/a", ...range(count).map((value, at) => (at % every ? value : `bad${at}`)));

@@ -255,9 +255,10 @@ describe("every RPC has a requirement", () => {
 });
 
 for (const [at, { name, gets, make }] of kinds.entries()) {
-  // Invalid credentials differ only before the protocol matters, so in the quick tier each takes another protocol.
-  const isInvalid = gets === "unauthenticated" && name !== "no credential";
-  const protocols = rpcProtocols.filter((_, each) => isLong || !isInvalid || each === at % rpcProtocols.length);
+  // Credentials differ only before the protocol matters. So in the quick tier, only the first kind with each verdict takes
+  // all protocols.
+  const takesAll = isLong || kinds.findIndex((kind) => kind.gets === gets) === at;
+  const protocols = rpcProtocols.filter((_, each) => takesAll || each === at % rpcProtocols.length);
   describe(name, () => {
     for (const protocol of protocols) {
       test(`gets ${gets} from every RPC over ${protocol}`, async () => {

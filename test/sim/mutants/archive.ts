@@ -1,6 +1,6 @@
 import type { Mutants } from "./runner.ts";
 
-const directed = "test/sim/archive-directed.quick.test.ts";
+const directed = "test/sim/archive-directed.test.ts";
 
 /** Mutants of the archive. Each breaks one rule. */
 export const archive: Mutants = {

@@ -193,13 +193,13 @@ export const recovery: Mutants = {
       broken: "corrupt logs block the journal for all streams",
       rule: "journal-grows-for-corrupt-logs",
       instead: "const made = undefined;",
-      fails: "test/sim/executions-relocation.quick.test.ts > other logs accept appends after a full journal",
+      fails: "test/sim/executions-relocation.test.ts > other logs accept appends after a full journal",
     },
     {
       broken: "archived records stay lost although their objects are intact",
       rule: "gap-is-listed-again",
       instead: 'const relisted = "they are not listed";',
-      fails: "test/sim/archive-directed.quick.test.ts > a list that ends before the base gets",
+      fails: "test/sim/archive-directed.test.ts > a list that ends before the base gets",
     },
     {
       broken: "a new leader applies a retention that was lifted",

@@ -47,7 +47,7 @@ export class Operator {
   /** How often the status has led to a restart since the cluster was last whole. */
   #restarts = 0;
   #voters: readonly string[] = [];
-  /** Whether the cluster had one node when it was last whole. */
+  /** Whether the cluster had one node when it was last whole, and no retired observer for which a repair must wait. */
   #wasAlone = false;
 
   constructor(scene: Scene, app: App) {
@@ -71,7 +71,7 @@ export class Operator {
         this.#scene.salvage.demand();
         this.damaged.clear();
         this.#restarts = 0;
-        this.#wasAlone = cluster.members.size === 1;
+        this.#wasAlone = cluster.members.size === 1 && !cluster.machines.some(({ role }) => role === "observer");
         this.commands.nextStep = "";
         for (const machine of cluster.machines) machine.advice = "";
         return overview;

@@ -108,7 +108,8 @@ async function checkCopies(context: AdminContext, node: NodeId): Promise<void> {
   });
   if (count === 0) return;
   const needed = [...strandedOn].sort();
-  const has = needed.length === 1 ? "it has the only copy" : "no node that is up has a copy";
+  // The catalogue doesn't say whether a stream has completed its move to the node.
+  const has = needed.length === 1 ? "it may have the only copy" : "no node that is up has a copy";
   throw rejected(
     cannotRemove(node),
     `it does not answer, and ${has} of ${listed(names, namesMax, count)}`,

@@ -42,6 +42,8 @@ export class Commands {
   isArchiveIdLost = false;
   /** The next step that the latest repair or restore has printed. */
   nextStep = "";
+  /** What the error of the latest call said to do. */
+  lastHint = "";
   readonly #scene: Scene;
   readonly #random: SimRandom;
   /** The node that has answered last. */
@@ -83,12 +85,14 @@ export class Commands {
   async call<T>(line: string, work: (client: NodeClient, options: { timeoutMs: number }, url: string) => Promise<T>) {
     const { cluster, world } = this.#scene;
     const { url = this.#url } = cluster.running.some((one) => one.url === this.#url) ? {} : (cluster.running[0] ?? {});
+    this.lastHint = "";
     try {
       const result = await cluster.through(url, ({ services }) => work(services, { timeoutMs: commandMaxMs }, url));
       world.tell(`$ ${line}`);
       return result;
     } catch (error) {
       if (!(error instanceof ConnectError)) throw error;
+      this.lastHint = toRequestError(error).todo;
       return void world.tell(`$ ${line}: ${error.rawMessage}`);
     }
   }

@@ -348,7 +348,10 @@ export class Operator {
   /** "Its host is gone". */
   async #remove(machine: Machine): Promise<void> {
     const { nodeId } = machine;
-    if (this.#voters.includes(nodeId) && !(await this.commands.removeVoter(nodeId))) return;
+    if (this.#voters.includes(nodeId) && !(await this.commands.removeVoter(nodeId))) {
+      if (this.commands.lastHint.includes(`"tailrace cluster recover ${nodeId}"`)) await this.recover([nodeId]);
+      return;
+    }
     this.gone.delete(machine);
     this.#scene.cluster.members.delete(machine);
   }

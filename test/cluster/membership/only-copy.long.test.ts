@@ -41,7 +41,10 @@ test("the only copy of a stream is never abandoned silently", { timeout: 400_000
     await second.end("SIGTERM");
     for (const flags of [[], ["--force"]]) {
       const rejected = await run(asked, ["remove", second.id, ...flags], 1);
-      assert.match(rejected, /it does not answer, and it has the only copy of single\. Start the node with its data/);
+      assert.match(
+        rejected,
+        /it does not answer, and it may have the only copy of single\. Start the node with its data/,
+      );
     }
     await untilReported(asked, "the stream has no leader", ({ cluster: view }) => view?.leaderless === 1n);
     assert.match(await run(asked, ["status"], 1), new RegExp(`"tailrace cluster recover ${second.id}"`));

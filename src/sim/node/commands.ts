@@ -42,7 +42,7 @@ export class Commands {
   isArchiveIdLost = false;
   /** The next step that the latest repair or restore has printed. */
   nextStep = "";
-  /** What the error of the latest call said to do. */
+  /** The hint in the latest call's error. Empty after a success. */
   lastHint = "";
   readonly #scene: Scene;
   readonly #random: SimRandom;

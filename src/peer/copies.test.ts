@@ -7,7 +7,7 @@ import { askCopies, askDisk, copiesService } from "./copies.ts";
 test("a response counts only if it comes from the node that was asked", async () => {
   const copy = { group: 1, replica: "new/disk/0", voters: ["new/disk/0"], term: 2, endIndex: 3, endOffset: 2 };
   const copies = [{ ...copy, isLed: true }];
-  const service = copiesService(() => ({ disk: "new/disk", copies }));
+  const service = copiesService(async () => ({ disk: "new/disk", copies }));
   const transport = createRouterTransport(({ service: serve }) => void serve(PeerService, service));
   assert.deepEqual(await askCopies(transport, "cluster", "new", []), { disk: "new/disk", copies });
   assert.equal(await askDisk(transport, "cluster", "new"), "new/disk");

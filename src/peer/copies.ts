@@ -3,6 +3,7 @@
  * @module
  */
 import { createClient, type ServiceImpl, type Transport } from "@connectrpc/connect";
+import { none } from "../base/lists.ts";
 import type { Epochs } from "../model/epochs.ts";
 import type { NodeId, ReplicaId } from "../raft/types.ts";
 import { type Copy, type ListCopiesResponse, PeerService } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
@@ -67,6 +68,8 @@ export interface CopiesPage {
   readonly withPlaceholders: boolean;
   /** Whatever their voters. */
   readonly withAll: boolean;
+  /** The groups whose replicas must be woken first. */
+  readonly wakeGroups: readonly number[];
 }
 
 /** Ids of groups. `end` is exclusive. */
@@ -107,17 +110,18 @@ const diskTimeoutMs = 500;
  *   if this node doesn't belong to the given cluster.
  */
 export function copiesService(
-  own: (clusterId: string, nodes: readonly NodeId[], page: CopiesPage) => NodeCopies | undefined,
+  own: (clusterId: string, nodes: readonly NodeId[], page: CopiesPage) => Promise<NodeCopies | undefined>,
 ): Pick<ServiceImpl<typeof PeerService>, "listCopies"> {
   return {
-    listCopies: ({ clusterId, nodeIds, fromGroup, maxCopies, withPlaceholders, withAll }) => {
+    listCopies: async ({ clusterId, nodeIds, fromGroup, maxCopies, withPlaceholders, withAll, wakeGroups }) => {
       const page = {
         fromGroup: toPosition(fromGroup, "from_group"),
         maxCount: maxCopies || Number.POSITIVE_INFINITY,
         withPlaceholders,
         withAll,
+        wakeGroups: wakeGroups.map((group) => toPosition(group, "wake_groups")),
       };
-      const found = inCluster(own(clusterId, nodeIds, page));
+      const found = inCluster(await own(clusterId, nodeIds, page));
       const copies = found.copies.map(({ voters, group, term, endIndex, endOffset, ...copy }) => ({
         ...copy,
         voters: [...voters],
@@ -143,6 +147,7 @@ export function copiesService(
  * Asks a node for its copies of the streams with a voter on one of `nodes`.
  * @param options.groups The groups of interest. The result may include others.
  * @param options.withAll Also asks for the copies with other voters. An older version ignores that.
+ * @param options.wake The node first wakes these groups. An older version ignores that.
  * @returns Undefined if the node doesn't respond, or if another node has its address now.
  */
 export async function askCopies(
@@ -150,15 +155,16 @@ export async function askCopies(
   clusterId: string,
   node: NodeId,
   nodes: readonly NodeId[],
-  { timeoutMs = copiesTimeoutMs, groups = allGroups, withAll = false } = {},
+  { timeoutMs = copiesTimeoutMs, groups = allGroups, withAll = false, wake = none as readonly number[] } = {},
 ): Promise<NodeCopies | undefined> {
   const client = createClient(PeerService, transport);
   const copies: StreamCopy[] = [];
   const maxCopies = Math.min(copiesPerPageMax, groups.end - groups.start);
+  const request = { clusterId, nodeIds: [...nodes], maxCopies, withPlaceholders: true, withAll };
+  const wakeGroups = wake.map(fromPosition);
   try {
     for (let fromGroup = fromPosition(groups.start), first: ListCopiesResponse | undefined; ;) {
-      const request = { clusterId, nodeIds: [...nodes], fromGroup, maxCopies, withPlaceholders: true, withAll };
-      const response = await client.listCopies(request, { timeoutMs });
+      const response = await client.listCopies({ ...request, fromGroup, wakeGroups }, { timeoutMs });
       const { disk, nextGroup } = response;
       first ??= response;
       if (disk !== first.disk || disk.slice(0, disk.lastIndexOf("/")) !== node) return undefined;

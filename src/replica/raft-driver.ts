@@ -131,10 +131,11 @@ export class RaftDriver implements GroupDriver {
     }
   }
 
-  wake(replica: ReplicaGroup): void {
+  /** Returns the load, if this call has begun one. It never rejects. */
+  wake(replica: ReplicaGroup): Promise<void> | undefined {
     replica.isWanted = true;
-    if (!replica.isDormant || replica.isOpening || !replica.isOpen) return;
-    this.open(replica).catch((error: unknown) => {
+    if (!replica.isDormant || replica.isOpening || !replica.isOpen) return undefined;
+    return this.open(replica).catch((error: unknown) => {
       replica.notifyRole();
       this.wakeFailed(replica, error);
     });

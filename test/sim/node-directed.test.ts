@@ -104,28 +104,61 @@ for (const [what, share] of [
   });
 }
 
-directed("a corrupt log is kept while the other voters have not read theirs", { voters: 3 }, async (stage) => {
-  const { app, operator, scene } = stage;
+/** Fills a stream with several segments, and switches all nodes off. */
+async function fillSegments({ app, scene }: Stage): Promise<{ id: number; machines: [Machine, ...Machine[]] }> {
   app.feed("s", { count: 8, paddingMin: 400_000, paddingMax: 400_000, segmentMaxBytes: 1 << 20 });
   await Promise.all(scene.loops);
-  const machines = scene.cluster.running;
+  const machines = scene.cluster.running as [Machine, ...Machine[]];
   await Promise.all(machines.map((machine) => machine.switchOff()));
+  return { id: present((await copiesOn(machines[0])).get("s"), "the node has the stream").id, machines };
+}
+
+/** Removes the same segment from all nodes. */
+function removeSegment({ operator, scene }: Stage, machines: readonly Machine[], id: number, at: number): void {
   for (const machine of machines) {
-    const { id } = present((await copiesOn(machine)).get("s"), "the node has the stream");
-    machine.disk.remove(present(filesOf(machine, id)[1], "the stream has several segments").path);
+    machine.disk.remove(present(filesOf(machine, id)[at], "the stream has several segments").path);
     operator.damaged.add(machine);
   }
   scene.ledger.hasDamage = true;
   scene.salvage.forget();
-  const [first, ...others] = machines as [Machine, ...Machine[]];
+}
+
+async function assertKeepsCorruptLog(machine: Machine): Promise<void> {
+  await machine.switchOff();
+  assert.equal((await copiesOn(machine)).get("s")?.isIntact, false);
+  machine.switchOn();
+}
+
+directed("a corrupt log is kept while the other voters have not read theirs", { voters: 3 }, async (stage) => {
+  const { world } = stage.scene;
+  const { id, machines } = await fillSegments(stage);
+  removeSegment(stage, machines, id, 1);
+  const [first, ...others] = machines;
   for (const { disk } of others) disk.slowness = 1_000;
   for (const machine of machines) machine.switchOn();
-  await scene.world.sleep(20_000);
+  await world.sleep(20_000);
   for (const { disk } of others) disk.slowness = 1;
-  await first.switchOff();
-  assert.equal((await copiesOn(first)).get("s")?.isIntact, false);
-  first.switchOn();
+  await assertKeepsCorruptLog(first);
 });
+
+directed(
+  "a corrupt log is kept if the dormant copies have the same damage",
+  // An open file would stay readable after its removal.
+  { voters: 3, options: { scrubBytesPerS: 0, log: { segmentHandles: 0 }, thresholds: { fewStreamsMax: 0 } } },
+  async (stage) => {
+    const { world } = stage.scene;
+    const { id, machines } = await fillSegments(stage);
+    for (const machine of machines) machine.switchOn();
+    await world.sleep(10_000);
+    const [first] = machines;
+    await first.switchOff();
+    // A start notices that the first segment is missing.
+    removeSegment(stage, machines, id, 0);
+    first.switchOn();
+    await world.sleep(15_000);
+    await assertKeepsCorruptLog(first);
+  },
+);
 
 directed("a backup doesn't combine a cursor from before a repair with records from after it", {}, async (stage) => {
   const { app, operator, scene } = stage;

@@ -35,6 +35,35 @@ for (const [name, copies, isAllowed] of cases) {
   });
 }
 
+test("only the copies that seem intact are woken, a few at a time, and count as they are then", async () => {
+  const groups = Array.from({ length: 100 }, (_, at) => at + 1);
+  const woken: (readonly number[])[] = [];
+  let nowMs = 0;
+  const guard = new RebuildGuard({
+    folder: { log: () => ({ knownCommit: 10, vote: { term: 3 } }) },
+    clock: { monotonicMs: () => nowMs },
+    async askCopies(_, wake) {
+      if (wake.length > 0) woken.push(wake);
+      const isCorrupt = (group: number) => group === 1 || (group === 70 && wake.includes(group));
+      return groups.flatMap((group) => [
+        copy("a", { group }),
+        copy("b", { group, ...(isCorrupt(group) && { isCorrupt: true }) }),
+      ]);
+    },
+    waits() {},
+  });
+  for (const group of groups) guard.allows(group);
+  await new Promise((resolve) => setImmediate(resolve));
+  nowMs = 1_000;
+  guard.allows(1);
+  await new Promise((resolve) => setImmediate(resolve));
+  assert.deepEqual(woken, [groups.slice(1, 65), groups.slice(65)]);
+  assert.deepEqual(
+    groups.filter((group) => !guard.allows(group)),
+    [1, 70],
+  );
+});
+
 test("distant logs are asked for separately", async () => {
   const asked: unknown[] = [];
   let nowMs = 0;

@@ -14,8 +14,8 @@ type KeptLog = Pick<GroupLog, "knownCommit" | "vote">;
 export interface RebuildGuardOptions {
   readonly folder: { log(group: number): KeptLog | undefined };
   readonly clock: Pick<Clock, "monotonicMs">;
-  /** The copies of the other nodes that respond. Never rejects. */
-  readonly askCopies: (groups: GroupRange) => Promise<readonly StreamCopy[]>;
+  /** The copies of the other nodes that respond, after they have woken the groups in `wake`. Never rejects. */
+  readonly askCopies: (groups: GroupRange, wake: readonly number[]) => Promise<readonly StreamCopy[]>;
   /** Called once for a log that has to wait. */
   readonly waits: (group: number) => void;
 }
@@ -25,6 +25,8 @@ const pauseMinMs = 500;
 const pausePerCopyMs = 0.25;
 /** A node that has just started doesn't know the others yet. */
 const quietRounds = 5;
+/** Per request, so that a slow disk can load them before the response is due. */
+const wakesMax = 64;
 
 export class RebuildGuard {
   readonly #options: RebuildGuardOptions;
@@ -51,25 +53,34 @@ export class RebuildGuard {
   }
 
   async #round(): Promise<void> {
-    const { clock, folder, askCopies, waits } = this.#options;
+    const { clock, waits } = this.#options;
     const ranges = inRanges(this.#asked, (group) => group);
     this.#asked.clear();
     this.#nextRoundAtMs = Number.POSITIVE_INFINITY;
     const failedRounds = new Map<number, number>();
-    let copyCount = 0;
-    for (const { start, end, items: groups } of ranges) {
-      const copies = await askCopies({ start, end });
-      copyCount += copies.length;
-      const copiesOf = new Map(groups.map((group): [number, StreamCopy[]] => [group, []]));
-      for (const copy of copies) copiesOf.get(copy.group)?.push(copy);
-      for (const [group, found] of copiesOf) {
-        const rounds = isHeldBy(found, folder.log(group)) ? 0 : (this.#failedRounds.get(group) ?? 0) + 1;
-        failedRounds.set(group, rounds);
-        if (rounds === quietRounds) waits(group);
+    let pauseMs = pauseMinMs;
+    for (const { items: groups } of ranges) {
+      const { held, copyCount } = await this.#ask(groups, []);
+      pauseMs += pausePerCopyMs * copyCount;
+      for (const group of groups) failedRounds.set(group, (this.#failedRounds.get(group) ?? 0) + 1);
+      // A dormant copy may have the same corruption, which only a load finds. A log that must wait anyway wakes nothing.
+      for (let at = 0; at < held.length; at += wakesMax) {
+        const woken = held.slice(at, at + wakesMax);
+        for (const group of (await this.#ask(woken, woken)).held) failedRounds.set(group, 0);
       }
+      for (const group of groups) if (failedRounds.get(group) === quietRounds) waits(group);
     }
     this.#failedRounds = failedRounds;
-    this.#nextRoundAtMs = clock.monotonicMs() + pauseMinMs + pausePerCopyMs * copyCount;
+    this.#nextRoundAtMs = clock.monotonicMs() + pauseMs;
+  }
+
+  /** Finds the groups of which a majority has intact copies. */
+  async #ask(groups: readonly number[], wake: readonly number[]): Promise<{ held: number[]; copyCount: number }> {
+    const { folder, askCopies } = this.#options;
+    const copies = await askCopies({ start: Math.min(...groups), end: Math.max(...groups) + 1 }, wake);
+    const copiesOf = Map.groupBy(copies, ({ group }) => group);
+    const held = groups.filter((group) => isHeldBy(copiesOf.get(group) ?? [], folder.log(group)));
+    return { held, copyCount: copies.length };
   }
 }
 

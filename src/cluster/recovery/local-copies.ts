@@ -1,3 +1,4 @@
+import { waitAtMost } from "../../base/sleep.ts";
 import type { LogFacts } from "../../log/state/types.ts";
 import { isPlaceholder, type NodeCopies, type StreamCopy } from "../../peer/copies.ts";
 import type { Group } from "../../raft/group.ts";
@@ -6,6 +7,18 @@ import type { RaftDriver } from "../../replica/raft-driver.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import type { StoredStream } from "../../wire/catalogue.ts";
 import { leaderOf } from "../common/group-status.ts";
+
+/** Well below the caller's timeout. A log that takes longer is reported as loading. */
+const wakeMaxMs = 2_000;
+
+/** Loads dormant replicas, so that `localCopies` reports the corruption that a load finds. */
+export async function wakeCopies(driver: RaftDriver, groups: readonly number[]): Promise<void> {
+  const loads = groups.flatMap((group) => {
+    const replica = driver.group(group);
+    return (replica && driver.wake(replica)) ?? [];
+  });
+  if (loads.length > 0) await waitAtMost(driver.options.clock, Promise.all(loads), wakeMaxMs);
+}
 
 /**
  * The local copies of the streams that have a voter on one of `nodes`, in order of id. Wakes nothing.
@@ -73,7 +86,7 @@ function storedCopy(driver: RaftDriver, log: LogFacts, stream: StoredStream | un
   const endIndex = chosen && !added ? chosen.endIndex : ownEnd;
   const copy = { group, replica, voters, term, endIndex, endOffset, isLed };
   // A sole voter's guard may delay its load until another node has rebuilt its own copy.
-  return isDormant || isSoleVoter ? copy : { ...copy, isLoading: true };
+  return (isDormant && !added.isOpening) || isSoleVoter ? copy : { ...copy, isLoading: true };
 }
 
 /**

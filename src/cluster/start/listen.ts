@@ -12,6 +12,7 @@ import { checkPeerServer, type ExpectedServer } from "../../peer/peer-certificat
 import { createPeerPort, type PeerPort, type PeerPortOptions } from "../../peer/peer-port.ts";
 import { Transports } from "../../peer/transports.ts";
 import { reportEnds } from "../../replica/log-ends.ts";
+import { wakeCopies } from "../recovery/local-copies.ts";
 import { CurrentStage } from "./current-stage.ts";
 import type { ClusterNodeOptions } from "./options.ts";
 
@@ -102,8 +103,11 @@ function servicesOf(
       },
     members: () => current.joining?.membership,
     sessions: () => current.replicating?.network.sessions,
-    copies: (clusterId, nodes, page) =>
-      current.replicating?.clusterId === clusterId ? current.copies(nodes, page) : undefined,
+    async copies(clusterId, nodes, page) {
+      if (current.replicating?.clusterId !== clusterId) return undefined;
+      await wakeCopies(current.replicating.driver, page.wakeGroups);
+      return current.copies(nodes, page);
+    },
     raiseEpochs: (clusterId, change) =>
       current.replicating?.clusterId === clusterId ? current.raiseEpochs(change) : undefined,
     systemStreams: (clusterId) => (current.routing?.clusterId === clusterId ? current.routing.streams : undefined),

@@ -221,10 +221,10 @@ function rebuildGuardOf({ options, current, folder, clusterId, others }: Joined)
   return new RebuildGuard({
     folder,
     clock: options.host.clock,
-    async askCopies(groups) {
+    async askCopies(groups, wake) {
       const nodes = others.mayBeUp().map(({ id }) => id);
       const ask = (node: string) =>
-        others.ask(node, (transport) => askCopies(transport, clusterId, node, nodes, { groups }));
+        others.ask(node, (transport) => askCopies(transport, clusterId, node, nodes, { groups, wake }));
       const answers = await Promise.all(nodes.map((node) => ask(node).catch(() => undefined)));
       return answers.flatMap((answer) => answer?.copies ?? []);
     },

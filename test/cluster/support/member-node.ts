@@ -82,7 +82,7 @@ export class MemberNode {
         members: () => membership,
         sessions: () => undefined,
         health: () => undefined,
-        copies: () => undefined,
+        copies: async () => undefined,
       },
     });
     const { port: number, url } = await port.listen({ host, port: options.port ?? 0 });

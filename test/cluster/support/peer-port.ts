@@ -17,7 +17,7 @@ export async function openPeerPort(
 ) {
   const port = createPeerPort({
     ...{ members: () => undefined, sessions: () => network.sessions, health: () => undefined },
-    ...{ copies: () => undefined, ...(serveForwarded && { serveForwarded }) },
+    ...{ copies: async () => undefined, ...(serveForwarded && { serveForwarded }) },
     ...{ throttledLog: new ThrottledLog(pino({ level: "silent" }), systemClock), clock: systemClock },
     logger: pino({ level: "silent" }),
     ...(callsMax === undefined ? {} : { settings: { callsPerConnectionMax: callsMax } }),

@@ -109,7 +109,7 @@ async function checkCopies(context: AdminContext, node: NodeId): Promise<void> {
   if (count === 0) return;
   const needed = [...strandedOn].sort();
   // The catalogue doesn't say whether a stream has completed its move to the node.
-  const has = needed.length === 1 ? "it may have the only copy" : "no node that is up has a copy";
+  const has = needed.length === 1 ? "it may have the only copy" : "the nodes that are down may have all copies";
   throw rejected(
     cannotRemove(node),
     `it does not answer, and ${has} of ${listed(names, namesMax, count)}`,

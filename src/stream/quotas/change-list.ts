@@ -12,7 +12,7 @@ export type Changes =
  */
 export class ChangeList {
   readonly #changesMax: number;
-  /** At most half of the rows are outdated. */
+  /** After a `mark`, at most half of the rows are outdated. */
   #rows: { readonly change: number; readonly id: number }[] = [];
   readonly #latest = new Map<number, number>();
   #last = 0;
@@ -35,6 +35,11 @@ export class ChangeList {
       this.#latest.delete(dropped.id);
       this.#floor = dropped.change;
     }
+  }
+
+  /** For a stream that is gone. Its rows are outdated, and a later `mark` removes them. */
+  forget(id: number): void {
+    this.#latest.delete(id);
   }
 
   /** Sends every reader through a new sweep. */

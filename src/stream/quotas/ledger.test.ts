@@ -32,3 +32,18 @@ test("the accounts of users who have left are dropped, and the others stay exact
 function byName(a: { name: string }, b: { name: string }): number {
   return a.name < b.name ? -1 : 1;
 }
+
+test("the changes of deleted streams are not kept for other nodes", () => {
+  const catalogue = { end: 0, idOf: () => undefined, peek: () => undefined, scan: () => [], byName: () => [] };
+  const peeked: number[] = [];
+  const peek = (id: number) => void peeked.push(id);
+  const ledger = new Ledger({ clock: new ManualClock(), catalogue: () => catalogue, peek, residentMax: 10_000 });
+  ledger.setQuotas([{ ...quotaIn(), prefix: "u/{sub}/", maxStreams: 10 }]);
+  const { change } = ledger.sizesAfter(0);
+  for (let id = 1; id <= 10_000; id++) {
+    ledger.added(id, `u/${id}/a`);
+    if (id !== 7) ledger.removed(id, `u/${id}/a`);
+  }
+  peeked.length = 0;
+  assert.deepEqual([ledger.sizesAfter(change).hasMore, peeked], [false, [7]]);
+});

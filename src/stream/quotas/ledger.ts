@@ -162,6 +162,7 @@ export class Ledger {
     if (size?.isCounted) this.#add({ id, name }, -1, -size.bytes);
     this.#entries.delete(id);
     this.#rows.delete(id);
+    this.#changes.forget(id);
   }
 
   /** Takes the size of this node's copy. */

@@ -195,7 +195,7 @@ export const dormancy: Mutants = {
     {
       broken: "a replica is current once one other voter has the same log",
       rule: "all-voters-confirm-the-end",
-      instead: "replica.wasCurrent = true;",
+      instead: "const learned = { wasCurrent: true, sameEnds: same };",
       fails: `${scenes} > after a start a replica is current`,
     },
     {

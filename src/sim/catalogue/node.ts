@@ -213,36 +213,42 @@ export class CatalogueNode {
       run: (work) => clock.run(work),
     };
     network.peers.set(this.id, peer);
+    const metaVoters = () => (driver.core.group(metaGroup)?.log.voters ?? []).map(nodeOf);
     time.follow({
       self: this.id,
-      voters: () => (driver.core.group(metaGroup)?.log.voters ?? []).map(nodeOf),
+      voters: metaVoters,
       ask: (id) => {
         const other = nodes.find((node) => node.id === id);
         return this.#call(clock, other, async () => other?.wallMicros).catch(() => undefined);
       },
     });
     const placer = new Placer();
+    const anyNodes = (replicationFactor: number, writerAt: NodeId | undefined) => {
+      const voters = nodes.filter((node) => !node.isObserver);
+      if (writerAt !== undefined) {
+        const request = {
+          factor: replicationFactor,
+          voters: voters.map(({ id }) => id),
+          // As in a cluster that has many streams besides the few of a run.
+          load: loadsOf(
+            Array(ringMinReplicas).fill({ nodes: voters.map(({ id }) => id) }),
+            streams.catalogue.placement.loads,
+          ),
+        };
+        return placer.place(request, writerAt, clock.monotonicMs());
+      }
+      const first = random.between(0, voters.length - 1);
+      return [...voters, ...voters].slice(first, first + replicationFactor).map(({ id }) => id);
+    };
     const logs = new ClusterReplicas({
       driver,
       folder,
       isObserver: this.isObserver,
       shared: sharedLimits(defaultLimits),
       place: ({ replicationFactor }, _pending, writerAt) => {
-        const voters = nodes.filter((node) => !node.isObserver);
-        if (writerAt !== undefined) {
-          const request = {
-            factor: replicationFactor,
-            voters: voters.map(({ id }) => id),
-            // As in a cluster that has many streams besides the few of a run.
-            load: loadsOf(
-              Array(ringMinReplicas).fill({ nodes: voters.map(({ id }) => id) }),
-              streams.catalogue.placement.loads,
-            ),
-          };
-          return placer.place(request, writerAt, clock.monotonicMs());
-        }
-        const first = random.between(0, voters.length - 1);
-        return [...voters, ...voters].slice(first, first + replicationFactor).map(({ id }) => id);
+        const chosen = anyNodes(replicationFactor, writerAt);
+        // A real node chooses among the catalogue's voters. A node whose catalogue is rebuilt can't be a first voter.
+        return chosen.some((node) => metaVoters().includes(node)) ? chosen : [this.id];
       },
       endLog: (group) => Promise.race([this.#endLog(group), timeout(clock, group)]),
       mayVoteUnasked: () => true,

@@ -109,10 +109,20 @@ export class JournalReclamation {
    * Tries to reclaim the oldest file although it isn't needed yet. Appends continue meanwhile.
    */
   async reclaimEarly(relocated: Relocated): Promise<void> {
-    const slot = this.#context.journal.oldestSlot;
+    const { journal } = this.#context;
+    const slot = journal.oldestSlot;
     if (slot === undefined || this.#stopped) return;
+    const firstFrame = journal.firstFrames.get(slot);
+    // In a half-full journal, any frame begins a reclamation. That one relocates only small logs, and may miss some.
+    if (this.#current) await this.#hurry(this.#current);
+    const isLeft = journal.oldestSlot === slot && journal.firstFrames.get(slot) === firstFrame;
+    if (!isLeft || this.#stopped) return;
     this.#current ??= this.#begin(slot, relocated);
-    const reclamation = this.#current;
+    await this.#hurry(this.#current);
+  }
+
+  /** Runs a reclamation to its end, without pacing. */
+  async #hurry(reclamation: FileReclamation): Promise<void> {
     reclamation.isPaced = false;
     reclamation.optionalBytes = 0;
     this.#continue(reclamation);

@@ -17,6 +17,11 @@ describe("a restored replica that regains its batches from a follower", () => {
   randomRuns(cluster, { from: 1348672916, seeds: 1, profile: "copies", mustCover: [], longFactor: 1 });
 });
 
+const log = await loadSimulation("log");
+describe("a purge of a half-full journal while logs are being flushed", () => {
+  randomRuns(log, { from: 785862332, seeds: 1, profile: "packed", mustCover: [], longFactor: 1 });
+});
+
 for (const [name, seeds] of seedCounts) {
   const simulation = await loadSimulation(name);
   describe(`the ${name} simulator`, () => {

@@ -27,7 +27,7 @@ async function scene(t: TestContext) {
     members: absent,
     sessions: absent,
     health: absent,
-    copies: absent,
+    copies: async () => undefined,
     ends: (id) => (id === clusterId ? { folder, streams } : undefined),
     throttledLog: new ThrottledLog(logger, clock),
     clock,

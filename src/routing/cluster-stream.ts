@@ -184,8 +184,11 @@ export class ClusterStream implements ServedStream {
     if (!replica.status.isOnDemand) return replica.status.leaderlessMs >= staleAfterMs;
     // A dormant replica waits for the next leader's announcement, so each node that could lead must reach it.
     const silent = silentHolders(context, this.id);
+    if (silent.length === 0) return false;
+    // rule broken-link-voids-suspicion: gossip may have probed a silent holder only through nodes that it can't reach
+    const unreached = context.contacts?.silentNodes() ?? [];
     // rule dormant-needs-contact: otherwise its readers would miss the records of a leader that it can't hear
-    return silent.some(context.isAlive) || 2 * silent.length >= context.holders(this.id).length;
+    return unreached.some(context.isAlive) || 2 * silent.length >= context.holders(this.id).length;
   }
 
   get branches(): readonly Branch[] {

@@ -60,6 +60,11 @@ export class Contacts {
     return isSilentAt(contact, nowMs);
   }
 
+  silentNodes(): string[] {
+    const nowMs = this.#options.clock.monotonicMs();
+    return [...this.#contacts].flatMap(([node, contact]) => (isSilentAt(contact, nowMs) ? node : []));
+  }
+
   /** Any response counts, because pings may time out on a saturated link. */
   heard(node: string): void {
     const contact = this.#contacts.get(node);

@@ -1151,6 +1151,40 @@ directed("a node that reaches only a stale replica tells its readers", { voters:
 });
 
 directed(
+  "a node with a broken link doesn't trust gossip that a holder is down",
+  { voters: 4, options: { thresholds: { fewStreamsMax: 0 } } },
+  async (stage) => {
+    const { app, scene } = stage;
+    const { leader, follower, otherFollowers, outsider } = await placeStream(stage, 3);
+    // After a start, the stream sleeps as soon as it has no work.
+    const holders = [leader, follower, ...otherFollowers];
+    await Promise.all(holders.map((machine) => machine.switchOff()));
+    for (const machine of holders) machine.switchOn();
+    await scene.world.sleep(5_000);
+    // A node that can't reach the catalogue's leader would be stale for that reason.
+    const to = follower.nodeId;
+    await app.client.services.cluster.transferLeadership({ what: { case: "stream", value: "_meta" }, to });
+
+    await scene.cluster.through(follower.url, async ({ services }) => {
+      const frames = services.log.tail({ streams: [{ stream: "s" }] })[Symbol.asyncIterator]();
+      const isStaleAfter = async (ms: number) => {
+        for (const endMs = scene.world.nowMs + ms; ;) {
+          const { frame } = (await frames.next()).value;
+          if (frame.case === "heartbeat" && scene.world.nowMs >= endMs) return frame.value.stale === true;
+        }
+      };
+      assert.equal(await isStaleAfter(15_000), false);
+      await leader.switchOff();
+      assert.equal(await isStaleAfter(15_000), false);
+      const heal = cut(stage, [follower], [outsider]);
+      assert.equal(await isStaleAfter(15_000), true);
+      heal();
+    });
+    leader.switchOn();
+  },
+);
+
+directed(
   "a lagging node doesn't give a reused name the consumers of the deleted stream",
   { voters: 3 },
   async (stage) => {

@@ -118,6 +118,12 @@ export const frequent: readonly Mutant[] = [
     runs: inProfile("staleness", /not told that its node is stale/),
   },
   {
+    broken: "a node with broken links trusts its suspicion of a holder",
+    rule: "broken-link-voids-suspicion",
+    instead: "const unreached = silent;",
+    fails: `${directed} > a node with a broken link`,
+  },
+  {
     broken: "a node without a replica ignores that its upstream is stale",
     rule: "stale-source-is-passed-on",
     instead: "",

@@ -62,6 +62,8 @@ for (const { name, runtime, program } of programs) {
       const load = until(async () => {
         const records = Array.from({ length: 500 }, () => ({ value: Buffer.from(secret) }));
         await client.log.append({ stream: "load", records });
+        // A profile has only samples, so appends must be most of the work.
+        for (const record of records.slice(0, 50)) await client.log.append({ stream: "small", records: [record] });
         await (await fetch(`${node.url}/v1/streams/load/records?from=0&format=text`)).text();
         return !isLoaded;
       });

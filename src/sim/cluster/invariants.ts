@@ -74,8 +74,11 @@ interface Watched {
 /** Maximum number of replicas of a group in one run. Each new disk of a node adds one. */
 const replicasMax = 32;
 
-/** Maximum number of fetches per replica and second. A follower must pause after a rejected or unanswered fetch. */
-const fetchesMax = 40;
+/**
+ * Maximum number of fetches per replica and second. A follower must pause after a rejected or unanswered fetch. An
+ * observer of a sleeping leader does so for an early election delay, which averages 33 fetches in the fastest profile.
+ */
+const fetchesMax = 60;
 
 /** Looks up a group in the process whose step is being checked. */
 type GroupOf = (group: number) => Group | undefined;

@@ -2,11 +2,11 @@
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import * as fs from "node:fs";
+import * as os from "node:os";
 import * as path from "node:path";
 import { afterEach, describe, test } from "node:test";
 import { ifChromium, startPages } from "../browser/support/pages.ts";
 import { ChatPage } from "../examples/support/chat-page.ts";
-import { temporaryFolder } from "../support/data-folder.ts";
 import { commandLinesOf, read, root, spansOf } from "../support/doc-pages.ts";
 import { appendByCurl, appendByGrpc, followByGrpcWeb } from "../support/first-job.ts";
 import type { PageShell } from "../support/page-shell.ts";
@@ -18,7 +18,9 @@ import { assertServes } from "./support/installed.ts";
 const timeout = 900_000;
 const options = { ...unless(fs.existsSync(path.join(root, ".git")), "this is not a clone of the repository"), timeout };
 const { version } = JSON.parse(read("package.json"));
-const folder = temporaryFolder();
+const folder = fs.mkdtempSync(path.join(os.tmpdir(), "tailrace-test-"));
+// The removal can take minutes, and Bun ignores a longer timeout for `after`.
+process.once("exit", () => fs.rmSync(folder, { recursive: true }));
 
 const page = "docs/guide/install.md";
 const chatGuide = "guide/web-app.md";
@@ -29,7 +31,7 @@ const blockedInstalls = [
   "bun add GIT-URL",
 ];
 
-// Removing all projects at the end takes minutes, and Bun ignores a longer timeout for `after`.
+// Together, the projects would take gigabytes.
 afterEach(() => {
   for (const name of fs.readdirSync(folder))
     if (name.startsWith("project-")) fs.rmSync(path.join(folder, name), { recursive: true });
@@ -72,7 +74,7 @@ for (const npm of ["11", "12"]) {
     }
 
     for (const source of ["TARBALL", "--allow-git=root GIT-URL"]) {
-      const reader = new Reader(temporaryFolder());
+      const reader = new Reader(fs.mkdtempSync(path.join(folder, "reader-")));
       test(`the guide's chat answers after npm install ${source}`, { ...ifChromium, ...options }, async () => {
         const { shell } = reader;
         run(shell.folder, shell.command(chatGuide, "npm init", { "PATH-TO-THE-TARBALL": source }));
@@ -81,7 +83,7 @@ for (const npm of ["11", "12"]) {
         await assertChatAnswers(reader);
       });
 
-      const newcomer = new Reader(temporaryFolder());
+      const newcomer = new Reader(fs.mkdtempSync(path.join(folder, "reader-")));
       test(`the README's first job runs after npm install ${source}`, { ...ifChromium, ...options }, async () => {
         const { shell } = newcomer;
         run(shell.folder, `npm init -y && npm install ${source} @connectrpc/connect-web`);

@@ -52,6 +52,8 @@ export class JournalPurge {
     const oldestFirst = [...firstFrames].filter(([, first]) => first > 0).sort(([, a], [, b]) => a - b);
     for (const [slot, firstFrame] of oldestFirst) await this.#free(slot, firstFrame);
     for (const slot of firstFrames.keys()) {
+      // rule purge-syncs-frame-number: if the newer files were lost, a half-erased file would pass for the journal's end
+      await journal.syncFrameNumber();
       for (let below = Number.POSITIVE_INFINITY; below > 0 && this.#mayContinue; await sleep(clock, pauseMs)) {
         // rule purge-overwrites-files: a free file keeps its bytes until it is used again
         below = await journal.zeroUnused(slot, below);

@@ -1,7 +1,9 @@
 /** Deleted batches leave the journal's files, and all others stay. */
 import assert from "node:assert/strict";
+import { frameHeader } from "../../src/log/format/format.ts";
 import { PurgeSchedule } from "../../src/log/purge-schedule.ts";
 import { NoSpaceError } from "../../src/model/disk-errors.ts";
+import type { FileNode } from "../../src/sim/storage/file-node.ts";
 import { isLong } from "../support/long.ts";
 import {
   allSurvives,
@@ -10,6 +12,7 @@ import {
   appendAll,
   dataFolder,
   execution,
+  journal,
   labels,
   type Machine,
   nothingSurvives,
@@ -99,6 +102,17 @@ execution(
     ),
   },
 );
+
+execution("a half-erased file doesn't hide the loss of the newer one", async (machine) => {
+  const { folder } = await withDeleted(machine);
+  const firstFrame = bytesOf(machine, journal(0), 0, frameHeader.border);
+  await folder.purgeJournal();
+  machine.powerCut(nothingSurvives);
+  // As if the power had failed before the zeros reached the file's first sector.
+  (machine.disk.find(journal(0)) as FileNode).corrupt(0, firstFrame);
+  machine.disk.remove(journal(1));
+  await assert.rejects(machine.open(), /the journal ends with frame 1, but it was synced up to frame/);
+});
 
 execution(
   "a purge ends while appends keep reusing the files",

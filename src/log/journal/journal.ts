@@ -237,6 +237,11 @@ export class Journal {
     });
   }
 
+  /** See `SyncedFrame.syncNow`. */
+  syncFrameNumber(): Promise<void> {
+    return this.#synced.syncNow();
+  }
+
   /** See `Ring.zeroUnused`. */
   zeroUnused(slot: number, below: number): Promise<number> {
     return this.#betweenFrames(() => this.#ring.zeroUnused(slot, below));

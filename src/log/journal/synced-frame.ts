@@ -69,9 +69,15 @@ export class SyncedFrame {
       if (error instanceof NoSpaceError) return;
       throw error;
     }
-    this.#timer ??= clock.after(settings.syncedFrameDelayMs, () => {
-      this.#syncing = this.#syncing.then(() => this.#sync());
-    });
+    this.#timer ??= clock.after(settings.syncedFrameDelayMs, () => void this.syncNow());
+  }
+
+  /** Resolves when the recorded number is durable, or can't be made so. */
+  syncNow(): Promise<void> {
+    if (this.#timer === undefined) return this.#syncing;
+    this.#timer.cancel();
+    this.#syncing = this.#syncing.then(() => this.#sync());
+    return this.#syncing;
   }
 
   /** No more syncs begin. */

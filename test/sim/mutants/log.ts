@@ -196,6 +196,12 @@ export const log: Mutants = {
       fails: "test/sim/executions-purge.test.ts > a purge removes deleted batches from every file, for good",
     },
     {
+      broken: "a purge erases the frames that name the newer files before anything else names them",
+      rule: "purge-syncs-frame-number",
+      instead: "",
+      fails: "test/sim/executions-purge.test.ts > a half-erased file doesn't hide the loss of the newer one",
+    },
+    {
       broken: "a purge overwrites frames that are in use",
       rule: "zero-only-unused-bytes",
       instead: "const usedBytes = file === this.#current ? framesEnd : 0;",

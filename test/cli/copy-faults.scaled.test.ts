@@ -167,3 +167,22 @@ longTest("a follower doesn't count an unavailable stream as up to date", options
   using follower = follow("some/*", { from: partial.url });
   await follower.untilPrints(/copied 1 record .* 1 of 2 streams up to date/);
 });
+
+longTest("a follower lists only one page ahead of the copy", options, async () => {
+  const names = Array.from({ length: 20 }, (_, at) => `ahead/${at}`);
+  for (const name of names) await source.append(name, "a");
+  const { nextPageToken } = await source.client().streams.listStreams({ prefix: "ahead/", pageSize: 1 });
+  const released = Promise.withResolvers<void>();
+  let pages = 0;
+  using endless = await relayTo(source.url(), StreamService.method.listStreams, (page) => {
+    pages += 1;
+    page.nextPageToken = nextPageToken;
+  });
+  using slow = await relayTo(target.url(), LogService.method.append, () => released.promise);
+  using follower = follow("ahead/*", { from: endless.url, to: slow.url });
+  await follower.untilPrints(/0 of 20 streams up to date, and more are being listed/);
+  assert.equal(pages, 2);
+  released.resolve();
+  for (const name of names) await follower.untilEnd(name, 1n);
+  await until(() => pages > 2);
+});

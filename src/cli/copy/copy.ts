@@ -185,11 +185,16 @@ class Run {
       const beganMs = performance.now();
       const names = new Set<string>();
       let count = 0;
+      let earlierPagesBegun = Promise.resolve();
       for await (const streams of listed(source, this.#pattern, this.#retries)) {
         count += streams.length;
         for (const stream of streams) this.#startIfChanged(stream);
-        if (follows) for (const { name } of streams) names.add(name);
-        else await this.#endJobs(jobsMax);
+        if (follows) {
+          for (const { name } of streams) names.add(name);
+          // A list makes the source load its streams. Far ahead of the copy, it would have to load them twice.
+          await earlierPagesBegun;
+          earlierPagesBegun = this.#retries.allBegun();
+        } else await this.#endJobs(jobsMax);
       }
       this.#isListed = true;
       if (count === 0 && isFirst) {
@@ -364,6 +369,12 @@ class Retries {
       }
       await pause(delayMs, this.ended);
     }
+  }
+
+  /** Resolves when each task that now waits for a slot has got one. */
+  async allBegun(): Promise<void> {
+    await this.#slots.acquire();
+    this.#slots.release();
   }
 
   end(): void {

@@ -36,7 +36,7 @@ FOLDER, which is removed afterwards. --cluster and --peers are aliases for the p
 - web accepts --loads append,readers,streams,memory and --servers rest,durable-streams,electric,ursula.
 - released accepts --commit COMMIT and --loads appends,reads,cluster,start.
 - lifecycle accepts --seconds N, --cycles N, --streams N and --idle N. --idle accepts
-  --loads fill,start,rest,observers,first,busy,pause,kill,rolling,listing,replace,backup,restore,
+  --loads fill,start,rest,observers,first,busy,pause,kill,rolling,listing,mirror,replace,backup,restore,
   --servers three-nodes,standalone, --memory-mib N, and --data FOLDER, which keeps the data folders for later runs.
 - push accepts --seconds N, --loads requests,batches,latency,limited,delayed and --servers standalone,three-nodes.
 - secured accepts --loads decisions,tls,quota,listing,tokens, --users N and --tokens N.

@@ -75,6 +75,7 @@ const parts: Record<string, (run: Run) => Promise<void>> = {
   kill,
   rolling: rollingRestart,
   listing,
+  mirror,
   replace,
   backup,
   restore,
@@ -94,6 +95,8 @@ const bulkBytes = 80 << 20;
 const firstUsesMax = 300;
 const firstUsePauseMs = 5;
 const busyRounds = 5;
+const lagSamples = 20;
+const mirrorPollMs = 100;
 const replacedPollMs = 2_000;
 const progressEveryMs = 30_000;
 
@@ -330,6 +333,63 @@ async function listing(run: Run): Promise<void> {
     say("listing all", `${formatCount(listed)} streams in ${inS(listMs)}${rest}; ${unavailable} unavailable`);
     sayMemory(run, nodes, "after the listing");
   });
+}
+
+/** Follows the idle streams into a second cluster. If an earlier run has left one, this measures a restart of the command. */
+async function mirror(run: Run): Promise<void> {
+  const { full, idle, seconds, say } = run;
+  const copies = new KeptNodes(path.join(full.folder, "mirror"), full.setup, run.memoryBytes);
+  const what = copies.progress.ports ? "mirror's restart" : "mirror's first copy";
+  const measureOn = async (source: Nodes, target: Nodes) => {
+    const args = ["copy", "users/*", "--follow", "--from", urlOf(source), "--server", urlOf(target)];
+    const follower = new ServerProcess([...full.setup.program, ...args]);
+    /** Describes the time and the CPU of all processes during `work`. */
+    const costOf = async (work: () => Promise<unknown>) => {
+      const usage = () => [cpuOf(source), cpuOf(target), cpuS(follower.pid)];
+      const [before, ms] = [usage(), await timeOf(work)];
+      const shares = usage().map((usedS, at) => ((1e5 * (usedS - (before[at] ?? 0))) / ms).toFixed(0));
+      return `${inS(ms)}; source, target and command used ${shares.join(", ")} % of a core`;
+    };
+    try {
+      say(what, await costOf(() => untilMirrored(follower, idle, (line) => say("mirroring", line))));
+      await sleep(3000 * seconds);
+      say("mirror at rest", await costOf(() => sleep(6000 * seconds)));
+      const lagOf = async (name: string, at: number) => {
+        await sleep(200 * seconds * at);
+        return await mirrorLagMs(name, source, target);
+      };
+      const lags = await Promise.all(unsampledNames(idle, lagSamples).map(lagOf));
+      say("mirror's lag", `p50 ${inS(median(lags))}, at most ${inS(Math.max(...lags))}`);
+      say("memory of the command", `${inMiB(residentBytes(follower.pid))}, peak ${inMiB(peakBytes(follower.pid))}`);
+    } finally {
+      await follower.end("SIGTERM");
+    }
+    sayMemory(run, [...source, ...target], "with a mirror");
+    await saySample(run, firstOf(target), "mirror");
+  };
+  await full.ready((source) => copies.ready((target) => measureOn(source, target), fillArgs));
+}
+
+async function untilMirrored(follower: ServerProcess, idle: number, report: (line: string) => void): Promise<void> {
+  const complete = `: ${formatCount(idle)} of ${formatCount(idle)} streams up to date\n`;
+  for (let reportedAtMs = performance.now(); !follower.output().includes(complete); await sleep(mirrorPollMs)) {
+    if (follower.ending !== undefined) throw new Error(`The copy ended with ${follower.ending}:\n${follower.output()}`);
+    if (performance.now() < reportedAtMs + progressEveryMs) continue;
+    reportedAtMs = performance.now();
+    report(follower.output().trimEnd().split("\n").at(-1) ?? "");
+  }
+}
+
+/** From the acknowledgement of an append until the copy has the record. */
+async function mirrorLagMs(stream: string, source: Nodes, target: Nodes): Promise<number> {
+  const records = [{ value: new Uint8Array(1) }];
+  const { nextOffset = 0n } = await withClient(urlOf(source), ({ log }) => log.append({ stream, records }));
+  return await withClient(urlOf(target), ({ streams }) =>
+    timeOf(async () => {
+      while (((await streams.getStream({ name: stream })).stream?.highWatermark ?? 0n) < nextOffset)
+        await sleep(mirrorPollMs);
+    }),
+  );
 }
 
 /** Wipes the last node, unless an interrupted run has, and waits until it votes in all streams again. */

@@ -92,6 +92,7 @@ function methodsOf(all: Awaited<ReturnType<typeof streamsOf>>) {
     cursors: all.cursors.bind(all),
     entries: all.entries.bind(all),
     nameOf: all.nameOf.bind(all),
+    keptUntilMicrosOf: all.keptUntilMicrosOf.bind(all),
     isDeleted: all.isDeleted.bind(all),
     getForAppend: all.getForAppend.bind(all),
     create: all.create.bind(all),

@@ -349,6 +349,10 @@ export class ClusterStreams implements Streams<ServedStream> {
     return this.#local.nameOf(id);
   }
 
+  keptUntilMicrosOf(id: number): number | undefined {
+    return this.#local.keptUntilMicrosOf(id);
+  }
+
   entries(): ReturnType<Streams["entries"]> {
     return this.#local.entries();
   }

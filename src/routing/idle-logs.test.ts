@@ -12,7 +12,10 @@ const voters = ["a/1/0", "b/1/0", "c/1/0"];
 type Difference = (Partial<ReplicaFacts> & { readonly end?: number; readonly corruption?: string }) | null;
 
 /** The end on which the voters agree, as the node `asked` reports it. */
-async function agreedEnd(differences: Record<string, Difference>, nodes = ["a", "b", "c"], asked = "a") {
+async function agreedEnd(
+  differences: Record<string, Difference>,
+  { nodes = ["a", "b", "c"], asked = "a", quorum = "all" as "all" | "majority" } = {},
+) {
   const logsOn = (self: string): IdleLogs => {
     const { end = 5, corruption, ...facts } = differences[self] ?? {};
     const durableEnd = { index: end, offset: end, digest: Uint8Array.of(end) };
@@ -26,16 +29,22 @@ async function agreedEnd(differences: Record<string, Difference>, nodes = ["a", 
       ask: async (node, ids) => (differences[node] === null ? [] : logsOn(node).local(ids)),
     });
   };
-  return (await logsOn(asked).agreed([id], itself))[0]?.endIndex;
+  return (await logsOn(asked).agreed([id], itself, quorum))[0]?.endIndex;
 }
 
 test("any node reports the end on which all voters agree", async () => {
-  assert.deepEqual([await agreedEnd({}), await agreedEnd({}, ["a", "b", "c"], "d")], [5, 5]);
+  assert.deepEqual([await agreedEnd({}), await agreedEnd({}, { asked: "d" })], [5, 5]);
 });
 
 test("a voter that is down, ahead, awake or corrupt prevents an agreement", async () => {
   for (const c of [null, { end: 6 }, { isDormant: false }, { isOpening: true }, { corruption: "a bad batch" }])
     assert.equal(await agreedEnd({ c }), undefined);
+});
+
+test("a majority may agree without a voter that is down, but not against one that is ahead", async () => {
+  const endOf = (differences: Record<string, Difference>) => agreedEnd(differences, { quorum: "majority" });
+  const ends = [await endOf({ c: null }), await endOf({ b: null, c: null }), await endOf({ c: { end: 6 } })];
+  assert.deepEqual(ends, [5, undefined, undefined]);
 });
 
 test("uncommitted batches are no end, even if all voters have them", async () => {
@@ -50,7 +59,7 @@ test("a new replica doesn't answer for the voter that it replaces", async () => 
 });
 
 test("the nodes of the placement don't answer for a voter outside it", async () => {
-  assert.equal(await agreedEnd({ b: { end: 6 }, c: { end: 6 } }, ["a"]), undefined);
+  assert.equal(await agreedEnd({ b: { end: 6 }, c: { end: 6 } }, { nodes: ["a"] }), undefined);
 });
 
 test("an old disk that seems to be the sole voter has no say while other nodes hold the stream", async () => {

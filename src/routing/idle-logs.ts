@@ -1,7 +1,7 @@
 /**
- * Finds the ends of dormant logs without an election, so that a backup needn't wake every stream. Each acknowledged
- * batch is on a majority of the voters. So if all voters have the same committed end, nothing beyond it was
- * acknowledged before they were asked. `Dormancy.sameEndOn` applies that rule to the time before a node's start.
+ * Finds the ends of dormant logs without an election, so that a backup or a list needn't wake or load every stream.
+ * Each acknowledged batch is on a majority of the voters. So if all voters have the same committed end, nothing beyond
+ * it was acknowledged before they were asked. `Dormancy.sameEndOn` applies that rule to the time before a node's start.
  * @module
  */
 import { sameBytes } from "../base/bytes.ts";
@@ -19,6 +19,9 @@ export interface IdleLogsOptions extends LocalLogs {
   readonly ask: (node: string, streamIds: readonly number[], requester: Requester) => Promise<readonly IdleLog[]>;
 }
 
+/** The voters that must report an end. A majority can be wrong only if one of them has lost data. */
+type Quorum = "all" | "majority";
+
 const answerMaxMs = 5_000;
 
 export class IdleLogs {
@@ -34,10 +37,10 @@ export class IdleLogs {
   }
 
   /**
-   * The logs on which all voters agree. The catalogue must be current: an old disk may only seem to be the sole voter,
+   * The logs on which the voters agree. The catalogue must be current: an old disk may only seem to be the sole voter,
    * and a recovery may have replaced all voters, but the placement then names other nodes.
    */
-  async agreed(streamIds: readonly number[], requester: Requester): Promise<IdleLog[]> {
+  async agreed(streamIds: readonly number[], requester: Requester, quorum: Quorum = "all"): Promise<IdleLog[]> {
     const { self, nodesOf, ask } = this.#options;
     const placed = [...new Set(streamIds)].flatMap((id) => {
       const nodes = nodesOf(id);
@@ -52,18 +55,22 @@ export class IdleLogs {
         reports.set(node, new Map(logs.map((log) => [log.streamId, log])));
       }),
     );
-    return placed.flatMap(({ id, nodes }) => agreedOf(nodes.map((node) => reports.get(node)?.get(id))) ?? []);
+    return placed.flatMap(({ id, nodes }) => {
+      const found = nodes.flatMap((node) => reports.get(node)?.get(id) ?? []);
+      return agreedOf(found, nodes.length, quorum) ?? [];
+    });
   }
 }
 
-/** @param reports One for each node of the placement. Equal digests imply equal voters. */
-function agreedOf(reports: readonly (IdleLog | undefined)[]): IdleLog | undefined {
+/** @param reports From nodes of the placement. Equal digests imply equal voters. */
+function agreedOf(reports: readonly IdleLog[], placedCount: number, quorum: Quorum): IdleLog | undefined {
   const [first] = reports;
-  if (first === undefined) return undefined;
-  // rule backup-asks-all-voters: a voter that is down or ahead may have acknowledged batches that the others lack
-  if (!reports.every((report) => report && sameBytes(report.digest, first.digest))) return undefined;
+  if (first === undefined || 2 * reports.length <= placedCount) return undefined;
+  if (!reports.every(({ digest }) => sameBytes(digest, first.digest))) return undefined;
+  // rule backup-asks-all-voters: a voter that is down may have acknowledged batches that the others lack
+  if (quorum === "all" && reports.length < placedCount) return undefined;
   // rule backup-counts-voters: while a stream moves, its placement lacks some of its voters
-  if (first.voterCount !== reports.length) return undefined;
+  if (first.voterCount !== placedCount) return undefined;
   return first;
 }
 

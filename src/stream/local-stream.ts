@@ -12,7 +12,6 @@ import type { StoredBatch } from "../model/batch.ts";
 import { type Branch, noBranches } from "../model/branch.ts";
 import type { CloseReason } from "../model/close-reason.ts";
 import { TailraceError } from "../model/errors.ts";
-import { keptUntilOf } from "../model/lifetime.ts";
 import type { NewSnapshot, Snapshot, SnapshotPointer } from "../model/snapshot.ts";
 import type { StreamSettings, VersionedSettings } from "../model/stream-settings.ts";
 import type { Replica } from "../replica/replica.ts";
@@ -355,10 +354,8 @@ export class LocalStream implements Stream, RetainedStream {
         }
       }
       const archive = archivedPartOf(log);
-      const { lifetime, branches, isRetentionPaused } = log.stored;
-      const keptUntilMicros =
-        lifetime &&
-        keptUntilOf(lifetime, log.context.outages.recordedMicrosSince(lifetime.renewedMicros, log.stored.nodes));
+      const { branches, isRetentionPaused } = log.stored;
+      const keptUntilMicros = log.context.outages.keptUntilMicros(log.stored);
       return {
         name: this.name,
         id: this.id,

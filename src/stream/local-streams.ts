@@ -534,6 +534,11 @@ export class LocalStreams implements Streams<LocalStream> {
     return this.#meta.catalogue.peek(id)?.name;
   }
 
+  keptUntilMicrosOf(id: number): number | undefined {
+    const entry = this.#meta.catalogue.peek(id);
+    return entry && this.outages.keptUntilMicros(entry);
+  }
+
   entries(): Iterable<EntryFacts> {
     return this.#meta.catalogue.scan();
   }

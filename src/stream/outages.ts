@@ -13,6 +13,7 @@ import { every } from "../base/every.ts";
 import { formatDuration } from "../base/units.ts";
 import type { MetaChange } from "../catalogue/change.ts";
 import type { Clock, Timer } from "../host/clock.ts";
+import { keptUntilOf } from "../model/lifetime.ts";
 import type { Notice } from "../model/notice.ts";
 import {
   lacksMajority,
@@ -24,6 +25,7 @@ import {
   type Uptime,
   withSpans,
 } from "../model/uptime.ts";
+import type { StoredStream } from "../wire/catalogue.ts";
 import { Absences } from "./absences.ts";
 import type { AgreedClock } from "./agreed-clock.ts";
 import type { MetaLog } from "./meta-log.ts";
@@ -134,9 +136,11 @@ export class Outages {
     if (late) await this.#options.cluster?.propose({ kind: "served", spans: [...this.#spans], nowMicros: 0, late });
   }
 
-  /** Like `lostMicrosSince`, but only the part that every later leader will grant. */
-  recordedMicrosSince(sinceMicros: number, placement: readonly string[]): number {
-    return this.#recorded ? lostMicrosSince(this.#recorded, sinceMicros, [placement]) : 0;
+  /** Until when clients can count on a stream. Includes only the recorded outages, which every later leader will grant. */
+  keptUntilMicros({ lifetime, nodes }: Pick<StoredStream, "lifetime" | "nodes">): number | undefined {
+    if (lifetime === undefined) return undefined;
+    const recorded = this.#recorded;
+    return keptUntilOf(lifetime, recorded ? lostMicrosSince(recorded, lifetime.renewedMicros, [nodes]) : 0);
   }
 
   notices(): Notice[] {

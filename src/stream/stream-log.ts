@@ -79,7 +79,7 @@ export interface StreamContext {
   /** Receives the signs of writers: see `writer-timeouts.ts`. */
   readonly writers: { heard(log: StreamLog): void; appending(log: StreamLog, append: Promise<unknown>): void };
   readonly time: Pick<AgreedClock, "now" | "correctedMicros">;
-  readonly outages: Pick<Outages, "need" | "lostMicrosSince" | "recordedMicrosSince" | "unreportedMicros">;
+  readonly outages: Pick<Outages, "need" | "lostMicrosSince" | "keptUntilMicros" | "unreportedMicros">;
   /** The nodes that hold `_consumers`. */
   readonly consumerNodes: () => readonly string[];
   readonly mayTrimCatalogue: () => boolean;

@@ -440,6 +440,8 @@ export interface Streams<S = Stream> {
   isDeleted(id: number): boolean;
   /** Undefined unless this node's catalogue has the stream. */
   nameOf(id: number): string | undefined;
+  /** As in `StreamDescription`. Makes no stream resident. */
+  keptUntilMicrosOf(id: number): number | undefined;
   /** Resolves with the stream's id. */
   delete(name: string, streamId?: number, requester?: Requester): Promise<number>;
   list(request: PageRequest, requester?: Requester): StreamPage<S>;

@@ -30,6 +30,7 @@ function follow(pattern: string, { from = source.url(), to = target.url() } = {}
         () => undefined,
       );
   return {
+    stderr: follower.stderr,
     untilEnd: (name: string, end: bigint) => until(async () => (await endOf(name)) === end, follower.stderr),
     untilPrints: (line: RegExp) => until(() => line.test(follower.stderr()), follower.stderr),
     [Symbol.dispose]: () => follower.kill("SIGKILL"),
@@ -43,11 +44,13 @@ async function relayTo<Method extends DescMethodUnary>(
   change: (response: MessageShape<Method["output"]>, index: number) => unknown,
 ) {
   let count = 0;
+  const paths: string[] = [];
   const passed = (entries: Iterable<[string, unknown]>) =>
     Object.fromEntries(
       [...entries].flatMap(([key, value]) => (/^(content-type|tailrace-)/.test(key) ? [[key, `${value}`]] : [])),
     );
   const server = createServer((request, response) => {
+    paths.push(request.url);
     const relay = async () => {
       const [headers, body] = [passed(Object.entries(request.headers)), new Uint8Array(await buffer(request))];
       const upstream = await fetch(url + request.url, { method: "POST", headers, body });
@@ -62,7 +65,7 @@ async function relayTo<Method extends DescMethodUnary>(
     // The command may have been killed.
     relay().catch(() => response.destroy());
   });
-  return { url: await listen(server), [Symbol.dispose]: () => void server.close() };
+  return { url: await listen(server), paths, [Symbol.dispose]: () => void server.close() };
 }
 
 test("an address without a node is not tried again", options, async () => {
@@ -96,6 +99,38 @@ test("a follower copies the last records after a lagging replica has described t
   });
   using follower = follow("lagging/*", { from: lagging.url });
   await follower.untilEnd("lagging/a", 2n);
+});
+
+test("a follower asks for no description of a stream until any change of it", options, async () => {
+  for (const name of ["calm/a", "calm/b"]) await source.append(name, "a");
+  const areBrief: boolean[] = [];
+  using relay = await relayTo(source.url(), StreamService.method.listStreams, ({ streams }) =>
+    areBrief.push(streams.every(({ settings }) => settings === undefined)),
+  );
+  using follower = follow("calm/*", { from: relay.url });
+  await until(() => areBrief.length >= 3, follower.stderr);
+  const descriptions = relay.paths.filter((path) => path.endsWith("/GetStream"));
+  assert.deepEqual([areBrief.includes(false), descriptions.length], [false, 2]);
+
+  await source.client().streams.setSnapshot({ name: "calm/a", offset: 1n, value: Uint8Array.of(1) });
+  await source.client().streams.closeStream({ name: "calm/b" });
+  const copyOf = async (name: string) => (await target.client().streams.getStream({ name })).stream;
+  await until(async () => (await copyOf("calm/a"))?.snapshot?.offset === 1n, follower.stderr);
+  await until(async () => (await copyOf("calm/b"))?.closed === true, follower.stderr);
+});
+
+test("a single pass asks no leader for an end that the list has confirmed", options, async () => {
+  for (const name of ["once/confirmed", "once/lagging"]) await source.append(name, "a", "b");
+  let isLagging = true;
+  using relay = await relayTo(source.url(), StreamService.method.getStream, ({ stream }) => {
+    if (stream?.name !== "once/lagging" || !isLagging) return;
+    Object.assign(stream, { highWatermark: 1n, digest: new Uint8Array(32) });
+    isLagging = false;
+  });
+  const { stdout } = await startCli(target.url(), ["copy", "once/*", "--from", relay.url]).ended;
+  assert.match(stdout.toString(), /^copied 4 records /);
+  // One read copies each stream, and one finds the end of the lagging stream.
+  assert.equal(relay.paths.filter((path) => path.endsWith("/Read")).length, 3);
 });
 
 test("a follower tries a stopped stream again, though its source stays the same", options, async () => {
@@ -169,7 +204,7 @@ longTest("a follower doesn't count an unavailable stream as up to date", options
 });
 
 longTest("a follower lists only one page ahead of the copy", options, async () => {
-  const names = Array.from({ length: 20 }, (_, at) => `ahead/${at}`);
+  const names = Array.from({ length: 70 }, (_, at) => `ahead/${at}`);
   for (const name of names) await source.append(name, "a");
   const { nextPageToken } = await source.client().streams.listStreams({ prefix: "ahead/", pageSize: 1 });
   const released = Promise.withResolvers<void>();
@@ -180,7 +215,7 @@ longTest("a follower lists only one page ahead of the copy", options, async () =
   });
   using slow = await relayTo(target.url(), LogService.method.append, () => released.promise);
   using follower = follow("ahead/*", { from: endless.url, to: slow.url });
-  await follower.untilPrints(/0 of 20 streams up to date, and more are being listed/);
+  await follower.untilPrints(/0 of 70 streams up to date, and more are being listed/);
   assert.equal(pages, 2);
   released.resolve();
   for (const name of names) await follower.untilEnd(name, 1n);

@@ -43,6 +43,7 @@ function lagging(streams: Streams): Streams {
     entries: () => streams.entries(),
     isDeleted: (id) => streams.isDeleted(id),
     nameOf: (id) => streams.nameOf(id),
+    keptUntilMicrosOf: (id) => streams.keptUntilMicrosOf(id),
     defaults: streams.defaults,
     paused: new Map(),
     stamps: streams.stamps,

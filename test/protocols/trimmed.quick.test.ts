@@ -75,6 +75,7 @@ function trimmed(streams: Streams): Streams {
     entries: () => streams.entries(),
     isDeleted: (id) => streams.isDeleted(id),
     nameOf: (id) => streams.nameOf(id),
+    keptUntilMicrosOf: (id) => streams.keptUntilMicrosOf(id),
     defaults: streams.defaults,
     paused: new Map(),
     stamps: streams.stamps,

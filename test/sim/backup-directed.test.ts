@@ -1,4 +1,4 @@
-/** Backups of a cluster whose idle streams are dormant and packed, in virtual time. */
+/** Backups and lists of a cluster whose idle streams are dormant and packed, in virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { backupNames, partsFolder, streamsOf } from "../../src/archive/manifest.ts";
@@ -123,6 +123,58 @@ directed("ListIdleLogs gives no stream its objects", 3, async (stage) => {
   assert.ok((await metric(stage, /^tailrace_streams_resident/)) < 3 * streamIds.length, "some have none");
   const { logs } = await streams.listIdleLogs({ streamIds });
   assert.deepEqual([logs.length, await opened()], [streamIds.length, before]);
+});
+
+/** The fields of a brief description, for the streams `s0` and so on. */
+async function listed({ app }: Stage, brief: boolean) {
+  const { streams } = await app.client.services.streams.listStreams({ prefix: "s", brief });
+  return streams.map(({ name, id, highWatermark, digest, keptUntil }) => ({
+    name,
+    id,
+    highWatermark,
+    digest,
+    keptUntil,
+  }));
+}
+
+for (const [what, voters, replicas, down] of [
+  ["a standalone node", 1, 0],
+  ["a cluster", 3, 0],
+  ["a cluster with a voter down", 3, 0, "c"],
+  ["nodes that each have some of the streams", 3, 2],
+] as const) {
+  directed(
+    `a brief list of ${what} agrees with a full one, and neither opens nor wakes a stream`,
+    voters,
+    async (stage) => {
+      const { app, scene } = stage;
+      // The leader of a closed stream sleeps soon.
+      await app.client.stream("s6").create({ idleTtlMs: 3_600_000 });
+      await app.client.stream("s6").close();
+      await scene.world.sleep(2 * settleMs);
+      if (down) await scene.cluster.machineOf(down).switchOff();
+      await scene.world.sleep(settleMs);
+      const work = async () => [await metric(stage, /^tailrace_streams_opened_total/), await elections(stage)];
+      const before = await work();
+      const brief = await listed(stage, true);
+      assert.deepEqual(await work(), before);
+      // A full description through a node without a copy needs an election, which changes the digest.
+      const comparable = (streams: typeof brief) =>
+        streams.map((stream) => (replicas ? { ...stream, digest: 0 } : stream));
+      assert.deepEqual(comparable(brief), comparable(await listed(stage, false)));
+      assert.deepEqual([brief.length, brief.at(-1)?.keptUntil !== undefined], [7, true]);
+      if (down) scene.cluster.machineOf(down).switchOn();
+    },
+    replicas,
+  );
+}
+
+directed("a brief list has idle and busy streams in one order, with all acknowledged records", 3, async (stage) => {
+  await append(stage, "s1");
+  await append(stage, "s4");
+  const ends = (await listed(stage, true)).map(({ name, highWatermark }) => `${name} ${highWatermark}`);
+  const promised = (name: string) => `${name} ${stage.app.ledger.streams.get(name)?.promisedEnd}`;
+  assert.deepEqual(ends, names.slice(0, 6).map(promised));
 });
 
 directed("while a voter is down, a backup wakes each stream", 3, async (stage) => {

@@ -21,7 +21,7 @@ import { notice } from "../common/notice.ts";
 import type { Addresses } from "../common/options.ts";
 import { printResult } from "../common/output.ts";
 import { exitOnSignals } from "../common/stop-signal.ts";
-import { originInFence, originOf } from "./fence.ts";
+import { originInFence } from "./fence.ts";
 import { hasReason, openSource, Side, SideError, type SourceFlags } from "./side.ts";
 import { StreamCopy } from "./stream-copy.ts";
 import { type CopyContext, findTarget, setFence } from "./target.ts";
@@ -33,13 +33,16 @@ interface CopyOptions extends ClientOptions, SourceFlags {
   readonly quiet?: boolean;
 }
 
+/** Concurrent creations share their commits, which halves the cost of a small stream. */
+const streamsAtOnce = 64;
 /** Each holds two reads and a snapshot in memory. */
-const streamsAtOnce = 16;
-/** A single pass lists at most about this many streams ahead. Each takes a few kilobytes until it is complete. */
-const jobsMax = 10_000;
+const largeStreamsAtOnce = 16;
 const pollMinMs = 1_000;
+/** A list's duration includes its waits for the copy and for an outage. */
 const pollMaxMs = 10_000;
-/** A list makes the target load its streams, and only finds deleted copies. So it gets one page in this time. */
+/** With very many streams, that limit grows with their number. */
+const pollMaxMsPerStream = 0.1;
+/** A list of the target only finds deleted copies, which are rare. So it gets one page in this time. */
 const targetPageEveryMs = 5_000;
 /** A follower tries a stopped stream again after pauses that double up to this length. */
 const stoppedPauseMaxMs = 300_000;
@@ -109,7 +112,9 @@ interface Job {
 }
 
 interface SourceState {
-  readonly content: string;
+  readonly end: string;
+  /** Changes with anything in the stream's log, even with an election. */
+  readonly digest: string;
   readonly keptUntilS: bigint | undefined;
 }
 
@@ -140,7 +145,8 @@ class Run {
       shown.add(how);
     };
     const [follows, releases] = [options.follow === true, options.release === true];
-    this.#context = { source, target, follows, releases, differs, copied: { records: 0, bytes: 0 } };
+    const largeStreams = new Semaphore(largeStreamsAtOnce);
+    this.#context = { source, target, follows, releases, largeStreams, differs, copied: { records: 0, bytes: 0 } };
   }
 
   async toEnd(): Promise<number> {
@@ -189,12 +195,11 @@ class Run {
       for await (const streams of listed(source, this.#pattern, this.#retries)) {
         count += streams.length;
         for (const stream of streams) this.#startIfChanged(stream);
-        if (follows) {
-          for (const { name } of streams) names.add(name);
-          // A list makes the source load its streams. Far ahead of the copy, it would have to load them twice.
-          await earlierPagesBegun;
-          earlierPagesBegun = this.#retries.allBegun();
-        } else await this.#endJobs(jobsMax);
+        // Waiting jobs take memory, so the list stays one page ahead of the copy.
+        await earlierPagesBegun;
+        earlierPagesBegun = this.#retries.allBegun();
+        if (follows) for (const { name } of streams) names.add(name);
+        else this.#countEnded();
       }
       this.#isListed = true;
       if (count === 0 && isFirst) {
@@ -202,23 +207,24 @@ class Run {
         if (!follows) throw new CommandError(`${why}.`, exitCodes.notFound);
         notice(`${why}. Waiting`);
       }
-      if (!follows) return await this.#endJobs(0);
+      if (!follows) {
+        for (const { running } of this.#jobs.values()) await running;
+        return this.#countEnded();
+      }
       for (const [name, job] of this.#jobs) if (!names.has(name) && !job.running) this.#jobs.delete(name);
       // The source gets as long a rest as the list has taken.
-      await pause(Math.min(Math.max(pollMinMs, performance.now() - beganMs), pollMaxMs), this.#retries.ended);
+      const restMaxMs = Math.max(pollMaxMs, count * pollMaxMsPerStream);
+      await pause(Math.min(Math.max(pollMinMs, performance.now() - beganMs), restMaxMs), this.#retries.ended);
     }
   }
 
-  /** Waits for the oldest jobs, until at most `keptCount` are left. */
-  async #endJobs(keptCount: number): Promise<void> {
+  #countEnded(): void {
     for (const [name, job] of this.#jobs) {
-      if (this.#jobs.size <= keptCount) return;
-      await job.running;
-      // A job whose source was deleted has removed itself.
-      if (!this.#jobs.delete(name)) continue;
+      if (job.running) continue;
+      this.#jobs.delete(name);
       this.#ended[job.stopped ? "failed" : "complete"] += 1;
-      const { target } = job.copy;
-      if (target && this.#context.releases) this.#ended.fenced.push({ name, id: target.id });
+      const { targetId: id } = job.copy;
+      if (id !== undefined && this.#context.releases) this.#ended.fenced.push({ name, id });
     }
   }
 
@@ -241,9 +247,9 @@ class Run {
       if (!hasReason(error, "STREAM_NOT_FOUND")) throw error;
     }
     for (const job of idle) {
-      const { name, target } = job.copy;
+      const { name, targetId } = job.copy;
       if (job.running || this.#jobs.get(name) !== job) continue;
-      if (!names.has(name) && (target !== undefined || job.hadTarget)) this.#jobs.delete(name);
+      if (!names.has(name) && (targetId !== undefined || job.hadTarget)) this.#jobs.delete(name);
       job.hadTarget = names.has(name);
     }
   }
@@ -257,18 +263,18 @@ class Run {
     job.sourceEnd = highWatermark;
     if (job.running || !isDue(job, stream)) return;
     job.tried = stateOf(stream);
-    job.running = this.#catchUp(job)
+    job.running = this.#catchUp(job, isBrief(stream) ? new Uint8Array(stream.digest) : undefined)
       .catch(this.#fail)
       .finally(() => {
         job.running = undefined;
       });
   }
 
-  async #catchUp(job: Job): Promise<void> {
+  async #catchUp(job: Job, latestDigest: Uint8Array | undefined): Promise<void> {
     const { copy } = job;
     try {
       // The replica that describes the stream may lag behind the one that has listed it.
-      job.tried = stateOf(await this.#retries.run(() => copy.catchUp(), { progress: () => copy.end }));
+      job.tried = stateOf(await this.#retries.run(() => copy.catchUp(latestDigest), { progress: () => copy.end }));
       if (job.stopped) notice(`copying "${copy.name}" again`);
       job.stopped = undefined;
     } catch (error) {
@@ -304,19 +310,25 @@ class Run {
   }
 }
 
-function isDue({ tried, stopped, hadTarget }: Job, stream: Stream): boolean {
-  const { content, keptUntilS } = stateOf(stream);
-  if (!stopped) return content !== tried?.content || keptUntilS !== tried.keptUntilS;
+function isDue({ copy, tried, stopped, hadTarget }: Job, stream: Stream): boolean {
+  const { end, digest, keptUntilS } = stateOf(stream);
+  if (!stopped) return end !== tried?.end || digest !== tried.digest || keptUntilS !== tried.keptUntilS;
   // With a target, a try may read the source. Repeated tries would keep an idle stream from expiring.
-  if (content === tried?.content && stream.settings?.idleTtlS && hadTarget !== false) return false;
+  if (end === tried?.end && copy.hasIdleTtl && hadTarget !== false) return false;
   return performance.now() >= stopped.retryAtMs;
 }
 
-function stateOf(stream: Stream): SourceState {
-  const { id, highWatermark, closed, snapshot, settingsVersion, keptUntil } = stream;
-  const { branchedMicros } = originOf(stream);
-  const parts = [id, branchedMicros, highWatermark, closed, snapshot?.offset, snapshot?.hash, settingsVersion];
-  return { content: parts.join(), keptUntilS: keptUntil?.seconds };
+function isBrief({ settings }: Stream): boolean {
+  return settings === undefined;
+}
+
+/** Uses only the fields of a brief description. */
+function stateOf({ id, highWatermark, digest, keptUntil }: Stream): SourceState {
+  return {
+    end: [id, highWatermark].join(),
+    digest: Buffer.from(digest).toString("latin1"),
+    keptUntilS: keptUntil?.seconds,
+  };
 }
 
 /** Whether the other streams would fail in the same way. */

@@ -55,10 +55,10 @@ export class Side {
     }
   }
 
-  /** A page of the streams of a pattern. This renews no idle lifetime. */
+  /** A page of the streams of a pattern, whose descriptions may be brief. This renews no idle lifetime. */
   async list(pattern: string, pageToken: string): Promise<{ streams: Stream[]; nextPageToken: string }> {
     if (!pattern.endsWith("*")) return { streams: [await this.describe(pattern)], nextPageToken: "" };
-    const request = { prefix: pattern.slice(0, -1), pageSize: pageStreams, pageToken };
+    const request = { prefix: pattern.slice(0, -1), pageSize: pageStreams, pageToken, brief: true };
     return await this.call(({ streams }, options) => streams.listStreams(request, options).then(unlessStale));
   }
 

@@ -6,6 +6,7 @@
 import { Code } from "@connectrpc/connect";
 import { sameBytes } from "../../base/bytes.ts";
 import { isAboutRecords, type RequestError } from "../../client/common/errors.ts";
+import { noDigest } from "../../client/read/reader.ts";
 import { recordsWithin } from "../../model/records.ts";
 import { toCloseReason, unlessDone } from "../../wire/close-reason.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
@@ -15,19 +16,29 @@ import { type Records, readRecords, split } from "./records.ts";
 import { hasReason, SideError } from "./side.ts";
 import { type CopyContext, deleteHint, openTarget, otherHistory } from "./target.ts";
 
-/** The target, as this process has last seen or changed it. */
-interface Target {
-  readonly stream: Stream;
+/**
+ * The target, as this process has last seen or changed it. A follower keeps one for each stream, so it has no part of a
+ * response, which would keep all of that response in memory.
+ */
+interface Target extends Pick<Stream, "id" | "fence" | "closed"> {
+  readonly batchMaxBytes: number;
+  readonly hasIdleTtl: boolean;
+  /** See `snapshotKey`. */
+  snapshot: string | undefined;
   /** The source's digest at the target's end. Empty until the first read. */
   digest: Uint8Array;
   /** That of the source, when `openTarget` compared the settings. */
   readonly settingsVersion: bigint;
 }
 
+const smallStreamMaxBytes = 256 << 10;
+
 export class StreamCopy {
   readonly name: string;
   /** The target's next offset, as far as it is known. */
   end = 0n;
+  /** Whether a read would keep the source from expiring. */
+  hasIdleTtl = false;
   readonly #context: CopyContext;
   #target: Target | undefined;
 
@@ -36,53 +47,93 @@ export class StreamCopy {
     this.name = name;
   }
 
-  /** The fenced target, after a successful `catchUp`. */
-  get target(): Stream | undefined {
-    return this.#target?.stream;
+  /** The id of the fenced target, after a successful `catchUp`. */
+  get targetId(): bigint | undefined {
+    return this.#target?.id;
   }
 
-  /** Copies what the source has now, and returns its description. @throws {CommandError} */
-  async catchUp(): Promise<Stream> {
-    const { source: side, follows } = this.#context;
+  /**
+   * Copies what the source has now, and returns its description.
+   * @param latestDigest From a brief description, which includes all acknowledged records.
+   * @throws {CommandError}
+   */
+  async catchUp(latestDigest?: Uint8Array): Promise<Stream> {
+    const { follows } = this.#context;
     const known = this.#target;
     this.#target = undefined;
-    const source = await (follows ? side.describe(this.name) : side.describeLatest(this.name));
-    const isKnown = known !== undefined && mayContinue(known, source);
-    const stream = isKnown ? known.stream : await openTarget(this.#context, source);
-    if (stream === undefined) return source;
-    const target = isKnown ? known : { stream, digest: new Uint8Array(0), settingsVersion: source.settingsVersion };
-    const start = stream.highWatermark;
-    this.end = start;
+    const source = await this.#describeSource(latestDigest);
+    this.hasIdleTtl = Boolean(source.settings?.idleTtlS);
+    const isKnown = known !== undefined && this.#mayContinue(known, source);
+    const target = isKnown ? known : await this.#open(source);
+    if (target === undefined) return source;
+    const start = this.end;
     try {
-      await this.#copySnapshot(source, target);
-      await this.#copyRecords(source, target, source.highWatermark);
-      if (source.closed && !stream.closed) await this.#close(source, stream);
+      await this.#withMemoryFor(source, async () => {
+        await this.#copySnapshot(source, target);
+        await this.#copyRecords(source, target, source.highWatermark);
+      });
+      if (source.closed && !target.closed) await this.#close(source, target);
       // Readers keep the source alive, so its copy needs a read too.
-      if (isKnown && this.end === start && stream.settings?.idleTtlS)
-        await this.#context.target.describeLatest(this.name);
+      if (isKnown && this.end === start && target.hasIdleTtl) await this.#context.target.describeLatest(this.name);
     } catch (error) {
       if (isKnown && hasReason(error, "STREAM_NOT_FOUND", "STREAM_REPLACED")) return await this.catchUp();
-      throw hasReason(error, "HISTORY_CHANGED") ? otherHistory(stream) : error;
+      throw hasReason(error, "HISTORY_CHANGED") ? otherHistory(this.end) : error;
     }
-    if (stream.closed && !source.closed && !follows)
+    if (target.closed && !source.closed && !follows)
       throw new CommandError(`the target is closed, but the source is not. ${deleteHint}.`);
     this.#target = target;
     return source;
   }
 
+  /** A single pass must get all acknowledged records. It asks the leader only if necessary, because that wakes the stream. */
+  async #describeSource(latestDigest: Uint8Array | undefined): Promise<Stream> {
+    const { source: side, follows } = this.#context;
+    if (follows) return await side.describe(this.name);
+    const described = latestDigest && (await side.describe(this.name));
+    return described && sameBytes(described.digest, latestDigest) ? described : await side.describeLatest(this.name);
+  }
+
+  async #withMemoryFor({ storedBytes, archive }: Stream, work: () => Promise<void>): Promise<void> {
+    if ((archive?.totalBytes ?? storedBytes) <= smallStreamMaxBytes) return await work();
+    const { largeStreams } = this.#context;
+    await largeStreams.acquire();
+    await work().finally(() => largeStreams.release());
+  }
+
+  /** Without a digest, new records must wait until `openTarget` has compared the two streams. */
+  #mayContinue({ fence, digest, settingsVersion }: Target, source: Stream): boolean {
+    const isChecked = digest.length > 0 || source.highWatermark <= this.end;
+    return isChecked && settingsVersion === source.settingsVersion && sameBytes(fence, fenceOf(originOf(source)));
+  }
+
+  async #open(source: Stream): Promise<Target | undefined> {
+    const stream = await openTarget(this.#context, source);
+    if (stream === undefined) return undefined;
+    this.end = stream.highWatermark;
+    return {
+      id: stream.id,
+      fence: new Uint8Array(stream.fence),
+      closed: stream.closed,
+      batchMaxBytes: Number(stream.settings?.batchMaxBytes) || Number.POSITIVE_INFINITY,
+      hasIdleTtl: Boolean(stream.settings?.idleTtlS),
+      snapshot: snapshotKey(stream),
+      digest: noDigest,
+      settingsVersion: source.settingsVersion,
+    };
+  }
+
   /** Saves the snapshot as soon as its records are there. Later, the target's retention may have passed it. */
   async #copySnapshot(source: Stream, target: Target): Promise<void> {
     const { name } = this;
-    const [wanted, found] = [source.snapshot, target.stream.snapshot];
-    if (!wanted || (wanted.offset === found?.offset && sameBytes(wanted.hash, found.hash))) return;
+    if (!source.snapshot || snapshotKey(source) === target.snapshot) return;
     const { snapshot, contentType, value } = await this.#context.source.call(({ streams }, options) =>
       streams.getSnapshot({ name, streamId: source.id, linearizable: true }, options),
     );
     if (snapshot === undefined) return;
     await this.#copyRecords(source, target, snapshot.offset);
-    const request = { name, streamId: target.stream.id, offset: snapshot.offset, contentType, value };
+    const request = { name, streamId: target.id, offset: snapshot.offset, contentType, value };
     const saved = await this.#context.target.call(({ streams }, options) => streams.setSnapshot(request, options));
-    target.stream.snapshot = saved.snapshot;
+    target.snapshot = snapshotKey(saved);
   }
 
   async #copyRecords(source: Stream, target: Target, end: bigint): Promise<void> {
@@ -100,22 +151,21 @@ export class StreamCopy {
     for (let reading = read(this.end, target.digest); reading !== undefined;) {
       const records = await reading;
       reading = read(this.end + BigInt(records.count), records.digest);
-      await this.#append(target.stream, records);
-      target.digest = records.digest;
+      await this.#append(target, records);
+      target.digest = new Uint8Array(records.digest);
     }
   }
 
   /** The limits of the target's nodes are not known, so rejected records are sent again in halves. */
-  async #append(target: Stream, records: Records): Promise<void> {
+  async #append(target: Target, records: Records): Promise<void> {
     if (records.count === 0) return;
     const { target: side, copied, differs } = this.#context;
     const inParts = async (firstCount: number) => {
       for (const part of split(records, firstCount)) await this.#append(target, part);
     };
-    const maxBytes = Number(target.settings?.batchMaxBytes) || Number.POSITIVE_INFINITY;
-    if (records.count > 1 && records.timed.length > maxBytes)
-      return await inParts(recordsWithin(records.timed, maxBytes).records);
-    const { id: streamId, fence } = target;
+    const { id: streamId, fence, batchMaxBytes } = target;
+    if (records.count > 1 && records.timed.length > batchMaxBytes)
+      return await inParts(recordsWithin(records.timed, batchMaxBytes).records);
     const request = { stream: this.name, streamId, fence, expectedOffset: this.end, batch: records.timed };
     try {
       await side.call(({ log }, options) => log.append(request, options));
@@ -128,13 +178,12 @@ export class StreamCopy {
       return differs(this.name, "lacks the append times of records that would be too large with them");
     }
     this.end += BigInt(records.count);
-    target.highWatermark = this.end;
     copied.records += records.count;
     copied.bytes += records.timed.length;
   }
 
-  async #close(source: Stream, target: Stream): Promise<void> {
-    if (source.highWatermark < this.end) throw otherHistory(target);
+  async #close(source: Stream, target: Target): Promise<void> {
+    if (source.highWatermark < this.end) throw otherHistory(this.end);
     const reason = toCloseReason(source.closeReason);
     // Only a cluster can close a stream as abandoned.
     const closeReason = unlessDone(reason === "abandoned" ? "failed" : reason);
@@ -150,10 +199,9 @@ export class StreamCopy {
   }
 }
 
-/** Without a digest, new records must wait until `openTarget` has compared the two streams. */
-function mayContinue({ stream, digest, settingsVersion }: Target, source: Stream): boolean {
-  const isChecked = digest.length > 0 || source.highWatermark <= stream.highWatermark;
-  return isChecked && settingsVersion === source.settingsVersion && sameBytes(stream.fence, fenceOf(originOf(source)));
+/** Equal snapshots have equal keys. */
+function snapshotKey({ snapshot }: Pick<Stream, "snapshot">): string | undefined {
+  return snapshot && [snapshot.offset, snapshot.hash].join();
 }
 
 /** A proxy's limit on bodies has no detail. */

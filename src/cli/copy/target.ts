@@ -4,6 +4,7 @@
  */
 import { present } from "../../base/assert.ts";
 import { sameBytes } from "../../base/bytes.ts";
+import type { Semaphore } from "../../base/semaphore.ts";
 import { settingName } from "../../model/setting-name.ts";
 import { builtInSettings, type StreamSettings, settingRows } from "../../model/stream-settings.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
@@ -19,6 +20,8 @@ export interface CopyContext {
   readonly target: Side;
   readonly follows: boolean;
   readonly releases: boolean;
+  /** Limits how many large streams are copied at once. */
+  readonly largeStreams: Semaphore;
   /** Totals of this run. */
   readonly copied: { records: number; bytes: number };
   /** Reports that a copy differs from its source. */
@@ -48,7 +51,8 @@ export async function openTarget(context: CopyContext, source: Stream): Promise<
 
   // A follower must not read an idle stream. Its records are compared when it has new ones.
   const isIdle = context.follows && source.highWatermark <= target.highWatermark;
-  if (!isIdle && !(await agreeBefore(context, source, target, target.highWatermark))) throw otherHistory(target);
+  if (!isIdle && !(await agreeBefore(context, source, target, target.highWatermark)))
+    throw otherHistory(target.highWatermark);
   const fence = fenceOf(originOf(source));
   if (sameBytes(target.fence, fence)) return target;
   const nextOffset = await setFence(context.target, target, fence);
@@ -145,11 +149,11 @@ function checkOrigin(source: Stream, target: Stream): void {
     throw new CommandError(`${why}. ${deleteHint}.`);
   }
   const newer = source.branches.filter(({ time }) => time && microsOf(time) > origin.branchedMicros);
-  if (newer.some(({ offset }) => offset < target.highWatermark)) throw otherHistory(target);
+  if (newer.some(({ offset }) => offset < target.highWatermark)) throw otherHistory(target.highWatermark);
 }
 
-export function otherHistory({ highWatermark }: Stream): CommandError {
-  const why = `the source has lost or replaced records that the copy has, below offset ${highWatermark}`;
+export function otherHistory(targetEnd: bigint): CommandError {
+  const why = `the source has lost or replaced records that the copy has, below offset ${targetEnd}`;
   return new CommandError(`${why}. ${deleteHint}.`);
 }
 

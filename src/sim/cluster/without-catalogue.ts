@@ -3,7 +3,7 @@ import type { StreamContext } from "../../stream/stream-log.ts";
 
 /** The part of a `StreamContext` that comes from the catalogue, for a stream that runs without one and never expires. */
 export const withoutCatalogue = {
-  outages: { need: () => {}, lostMicrosSince: () => 0, recordedMicrosSince: () => 0, unreportedMicros: () => 0 },
+  outages: { need: () => {}, lostMicrosSince: () => 0, keptUntilMicros: () => undefined, unreportedMicros: () => 0 },
   consumerNodes: () => [],
   writers: { heard: () => {}, appending: () => {} },
   replicaAttached: () => {},

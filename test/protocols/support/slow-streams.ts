@@ -59,6 +59,7 @@ export function gated(streams: Streams): { streams: Streams; gate: Gate } {
       entries: () => streams.entries(),
       isDeleted: (id) => streams.isDeleted(id),
       nameOf: (id) => streams.nameOf(id),
+      keptUntilMicrosOf: (id) => streams.keptUntilMicrosOf(id),
       defaults: streams.defaults,
       paused: new Map(),
       stamps: streams.stamps,

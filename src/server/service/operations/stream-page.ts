@@ -9,15 +9,14 @@
 
 import { invalidField, type TailraceError } from "../../../model/errors.ts";
 import { coversStream } from "../../../model/stream-pattern.ts";
-import type { ServedStream } from "../../../routing/served-stream.ts";
-import type { NamedStream, Requester } from "../../../stream/types.ts";
+import type { NamedStream } from "../../../stream/types.ts";
 import { type ListStreamsRequest, StreamOrder } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
 import { partsOf, prefixOf, viewablePatterns } from "./viewable-streams.ts";
 
 interface ViewablePage {
-  readonly streams: ServedStream[];
+  readonly streams: NamedStream[];
   readonly prefixes: { readonly prefix: string; streams: bigint }[];
   /** Empty on the last page. */
   readonly nextPageToken: string;
@@ -33,29 +32,26 @@ const afterAllNames = "~";
 const nameToken = /^[\w./-]+~?$/;
 const newestToken = /^(\d{1,16})~([\w./-]+)$/;
 
-interface PageOptions {
-  /** Maximum number of streams and prefixes together. */
-  readonly limit: number;
-  readonly requester: Requester;
-}
-
-/** @throws {TailraceError} `invalid_field` */
+/**
+ * @param limit Maximum number of streams and prefixes together.
+ * @throws {TailraceError} `invalid_field`
+ */
 export function viewablePage(
   api: ApiContext,
   request: ListStreamsRequest,
-  options: PageOptions,
+  limit: number,
   call: Call,
 ): Promise<ViewablePage> {
   const { order } = request;
-  if (order === StreamOrder.NEWEST) return newestPage(api, request, options, call);
-  if (order === StreamOrder.NAME || order === StreamOrder.UNSPECIFIED) return pageByName(api, request, options, call);
+  if (order === StreamOrder.NEWEST) return newestPage(api, request, limit, call);
+  if (order === StreamOrder.NAME || order === StreamOrder.UNSPECIFIED) return pageByName(api, request, limit, call);
   throw invalidField("order", `${order} is not a known value`, "Use STREAM_ORDER_NAME or STREAM_ORDER_NEWEST");
 }
 
 async function pageByName(
   api: ApiContext,
   request: ListStreamsRequest,
-  { limit, requester }: PageOptions,
+  limit: number,
   call: Call,
 ): Promise<ViewablePage> {
   const prefix = prefixOf(request);
@@ -65,7 +61,7 @@ async function pageByName(
   const listed: NamedStream[] = [];
   const prefixes: ViewablePage["prefixes"] = [];
   let lastToken = after;
-  const page = (nextPageToken: string) => ({ streams: servedOf(api, listed, requester), prefixes, nextPageToken });
+  const page = (nextPageToken: string) => ({ streams: listed, prefixes, nextPageToken });
   const patterns = viewablePatterns(api, call, prefix);
   const nextParts = () =>
     partsOf(patterns, { after: lastToken, limit: namesAtOnce }, (part) => openStreams(api).names(part));
@@ -93,14 +89,6 @@ async function pageByName(
   return page("");
 }
 
-/** Leaves out the streams that have been deleted meanwhile. */
-function servedOf(api: ApiContext, named: readonly NamedStream[], requester: Requester): ServedStream[] {
-  return named.flatMap(({ name, id }) => {
-    const [stream] = openStreams(api).list({ prefix: name, limit: 1 }, requester).streams;
-    return stream?.id === id ? [stream] : [];
-  });
-}
-
 /**
  * Scans all names that the caller may view for the highest ids. The order of the ids mixes the streams of all users, so
  * it serves only a caller who lists a large part of them.
@@ -108,7 +96,7 @@ function servedOf(api: ApiContext, named: readonly NamedStream[], requester: Req
 async function newestPage(
   api: ApiContext,
   request: ListStreamsRequest,
-  { limit, requester }: PageOptions,
+  limit: number,
   call: Call,
 ): Promise<ViewablePage> {
   if (request.fold) throw invalidField("fold", "prefixes have no creation time", "Omit fold, or list by name");
@@ -132,9 +120,8 @@ async function newestPage(
     found = newestOf(found);
     startId = found.at(-1)?.id ?? 0;
   }
-  const page = newestOf(found).slice(0, limit);
-  const streams = servedOf(api, page, requester);
-  const last = found.length > limit ? page.at(-1) : undefined;
+  const streams = newestOf(found).slice(0, limit);
+  const last = found.length > limit ? streams.at(-1) : undefined;
   return { streams, prefixes: [], nextPageToken: last === undefined ? "" : `${last.id}~${last.name}` };
 }
 

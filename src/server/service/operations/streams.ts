@@ -11,12 +11,13 @@ import { unknownStreamId } from "../../../model/stamp.ts";
 import { isSystemName } from "../../../model/stream-name.ts";
 import { builtInSettings, settingsInUse } from "../../../model/stream-settings.ts";
 import { describe, describeWithStaleness, type Preview, streamMessage } from "../../../routing/describe.ts";
+import { itself } from "../../../routing/peers.ts";
 import { createdButUndescribed } from "../../../routing/rejections.ts";
 import type { ServedStream } from "../../../routing/served-stream.ts";
 import { warningOfDefaults } from "../../../stream/quotas/archived-bytes.ts";
 import { fillSettings } from "../../../stream/settings.ts";
 import { systemStream } from "../../../stream/stream-errors.ts";
-import type { Requester } from "../../../stream/types.ts";
+import type { NamedStream, Requester } from "../../../stream/types.ts";
 import { featuresOf, type GatedFeature, snapshotsFeature } from "../../../wire/features.ts";
 import { AppendRequestSchema, AppendResponseSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import {
@@ -54,7 +55,7 @@ import { fromPosition, optionalPosition, toPosition } from "../../../wire/positi
 import { givenSettings, settingsMessage } from "../../../wire/settings.ts";
 import { fromMicros } from "../../../wire/timestamp.ts";
 import type { Call } from "../call/call.ts";
-import { type ApiContext, openCluster, openStreams } from "../context.ts";
+import { type ApiContext, openCluster, openStreams, servingState } from "../context.ts";
 import { operationsOf, type RestRoute } from "../operation.ts";
 import { withStream } from "../stream-by-name.ts";
 import { append } from "./append.ts";
@@ -390,8 +391,12 @@ async function listStreams(api: ApiContext, request: ListStreamsRequest, call: C
   await call.race(openStreams(api).listable(requester));
   const stale = !(await catchesUp(api, call)) || undefined;
   const policyChanges = api.permissions.changes;
-  const { streams: listed, prefixes, nextPageToken } = await viewablePage(api, request, { limit, requester }, call);
-  const streams = (await describeAll(listed, call, preview)).map((stream) => withDetails(api, stream, call));
+  const { streams: listed, prefixes, nextPageToken } = await viewablePage(api, request, limit, call);
+  const described = new Map(request.brief && !stale ? await call.race(describeIdle(api, listed)) : []);
+  const others = listed.flatMap((named) => (described.has(named.id) ? [] : (servedOf(api, named, requester) ?? [])));
+  for (const stream of await describeAll(others, call, preview))
+    described.set(Number(stream.id), withDetails(api, stream, call));
+  const streams = listed.flatMap(({ id }) => described.get(id) ?? []);
   // The pipeline filters the streams again after all waits, but it can't correct the counts.
   if (prefixes.length > 0 && api.permissions.changes !== policyChanges) {
     const why = "the access policy changed while they were counted";
@@ -410,6 +415,30 @@ async function catchesUp(api: ApiContext, call: Call): Promise<boolean> {
     () => true,
     (error) => (error instanceof TailraceError ? false : Promise.reject(error)),
   );
+}
+
+/** The brief descriptions of those streams that are idle, by id. The catalogue must be current. */
+async function describeIdle(api: ApiContext, listed: readonly NamedStream[]): Promise<[number, StreamMessage][]> {
+  const names = new Map(listed.map(({ id, name }) => [id, name]));
+  // The caller may lack the permission to ask the other nodes.
+  const logs = await servingState(api.state()).idleLogs?.agreed([...names.keys()], itself, "majority");
+  return (logs ?? []).map(({ streamId, nextOffset, digest }) => {
+    const keptUntilMicros = openStreams(api).keptUntilMicrosOf(streamId);
+    const stream = create(StreamSchema, {
+      name: names.get(streamId) ?? "",
+      id: fromPosition(streamId),
+      highWatermark: fromPosition(nextOffset),
+      digest,
+      keptUntil: keptUntilMicros === undefined ? undefined : fromMicros(keptUntilMicros),
+    });
+    return [streamId, stream];
+  });
+}
+
+/** Undefined if the stream has been deleted meanwhile. */
+function servedOf(api: ApiContext, { name, id }: NamedStream, requester: Requester): ServedStream | undefined {
+  const [stream] = openStreams(api).list({ prefix: name, limit: 1 }, requester).streams;
+  return stream?.id === id ? stream : undefined;
 }
 
 /** Sets the fields that need more than the permission to view the stream. */

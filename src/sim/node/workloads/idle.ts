@@ -3,6 +3,7 @@
  * whenever they are idle, their logs are packed, and the catalogue is written in pages.
  */
 import { text } from "../../../client/index.ts";
+import type { Stream } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import type { App, Workload } from "../app.ts";
 
 const hourMs = 3_600_000;
@@ -43,15 +44,18 @@ export default {
     });
     return () =>
       app.eventually("the nodes list other streams", async () => {
-        const lists = await Promise.all(app.cluster.running.map(({ url }) => namesAt(app, url)));
+        const listsAt = (url: string) => [true, false].map((brief) => listAt(app, url, brief));
+        const lists = await Promise.all(app.cluster.running.flatMap(({ url }) => listsAt(url)));
         return new Set(lists).size > 1 ? lists.join("\n  ") : undefined;
       });
   },
 } satisfies Workload;
 
-function namesAt({ cluster }: App, url: string): Promise<string> {
+function listAt({ cluster }: App, url: string, brief: boolean): Promise<string> {
   return cluster.through(url, async ({ services }) => {
-    const { streams } = await services.streams.listStreams({ pageSize: 1_000 });
-    return streams.map(({ name, id }) => `${name}=${id}`).join(" ");
+    const { streams } = await services.streams.listStreams({ pageSize: 1_000, brief });
+    // Other workloads may still append to their streams.
+    const endOf = ({ name, highWatermark }: Stream) => (name.startsWith("many/") ? `@${highWatermark}` : "");
+    return streams.map((stream) => `${stream.name}=${stream.id}${endOf(stream)}`).join(" ");
   });
 }

@@ -9,6 +9,10 @@ export class Semaphore {
     this.#free = slots;
   }
 
+  get isFull(): boolean {
+    return this.#free === 0;
+  }
+
   /** Waits for a slot. The caller must release it. */
   async acquire(party: string | number = ""): Promise<void> {
     if (this.#free > 0) {

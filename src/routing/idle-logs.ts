@@ -9,6 +9,7 @@ import { type IdleLog, idleLogOf, type LocalLogs } from "../replica/idle-log.ts"
 import type { Requester } from "../stream/types.ts";
 import { StreamService } from "../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
+import { withinDeadline } from "./leader-route.ts";
 import { callPeer, type Peers } from "./peers.ts";
 
 export interface IdleLogsOptions extends LocalLogs {
@@ -81,7 +82,11 @@ export async function askIdleLogs(
   requester: Requester,
 ): Promise<IdleLog[]> {
   const request = { streamIds: streamIds.map(fromPosition) };
-  const options = { requester, timeoutMs: answerMaxMs, signal: new AbortController().signal };
+  const options = {
+    requester,
+    timeoutMs: withinDeadline(requester, answerMaxMs),
+    signal: new AbortController().signal,
+  };
   const asked = callPeer(peers, node, StreamService.method.listIdleLogs, request, options);
   // The node may be down, or of an earlier version.
   const { logs } = await asked.catch(() => ({ logs: [] }));

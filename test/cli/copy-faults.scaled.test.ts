@@ -144,6 +144,41 @@ test("a follower tries a stopped stream again, though its source stays the same"
   await follower.untilEnd("full/a", 1n);
 });
 
+test("a follower reads a stopped stream with an idle lifetime again only after a change", options, async () => {
+  const [name, records] = ["resting/a", [{ value: new Uint8Array(2_000) }]];
+  await source.client().log.append({ stream: name, records, settings: { idleTtlS: 3_600n } });
+  await target.client().streams.createStream({ name, settings: { batchMaxBytes: 1_024 } });
+  using relay = await relayTo(source.url(), StreamService.method.listStreams, () => {});
+  const countOf = (rpc: string) => relay.paths.filter((path) => path.endsWith(`/${rpc}`)).length;
+  using follower = follow("resting/*", { from: relay.url });
+  await follower.untilPrints(/cannot copy "resting\/a"/);
+  await target.client().streams.updateStream({ name, settings: { batchMaxBytes: 4_096 } });
+  // Like an election, a fence changes the digest, but nothing that is copied.
+  await source.client().log.fence({ stream: name, token: Uint8Array.of(1) });
+  const lists = countOf("ListStreams");
+  await until(() => countOf("ListStreams") > lists + 2, follower.stderr);
+  assert.equal(countOf("Read"), 1);
+  await source.client().streams.closeStream({ name, fence: Uint8Array.of(1) });
+  await follower.untilEnd(name, 1n);
+});
+
+test("a large stream that is trimmed while it waits for its turn is copied from its new start", options, async () => {
+  const names = Array.from({ length: 17 }, (_, at) => `large/${at}`);
+  for (const name of names) await source.append(name, "a", new Uint8Array(300_000));
+  const [read, released] = [new Set<bigint>(), Promise.withResolvers<void>()];
+  using slow = await relayTo(source.url(), LogService.method.read, ({ streamId }) => {
+    read.add(streamId);
+    return released.promise;
+  });
+  const { stderr, ended } = startCli(target.url(), ["copy", "large/*", "--from", slow.url]);
+  await until(() => read.size === 16 && stderr().includes("0 of 17 streams"), stderr);
+  const { streams } = await source.client().streams.listStreams({ prefix: "large/" });
+  const waiting = streams.filter(({ id }) => !read.has(id));
+  for (const { name } of waiting) await source.client().streams.trimStream({ name, logStart: 1n });
+  released.resolve();
+  assert.match((await ended).stdout.toString(), /^copied 33 records .*: 17 streams complete/);
+});
+
 test("a follower copies while it waits for a list of the target", options, async () => {
   await source.append("listed/a", "a");
   const listing = Promise.withResolvers<void>();

@@ -169,6 +169,23 @@ for (const [what, voters, replicas, down] of [
   );
 }
 
+directed("a brief list doesn't spend its caller's time on a frozen voter", 3, async ({ scene }) => {
+  const { cluster, world } = scene;
+  const areBrief: boolean[] = [];
+  for (const name of ["b", "c"]) {
+    const { process } = present(cluster.machineOf(name).server, "the node runs");
+    process.pause();
+    const { streams } = await cluster.through(cluster.machineOf("a").url, ({ services }) =>
+      services.streams.listStreams({ prefix: "s", brief: true }, { timeoutMs: 1_000 }),
+    );
+    process.resume();
+    areBrief.push(streams.length === 6 && streams.every(({ settings }) => settings === undefined));
+    await world.sleep(settleMs);
+  }
+  // One of the two may lead the catalogue, which makes the list stale.
+  assert.ok(areBrief.includes(true));
+});
+
 directed("a brief list has idle and busy streams in one order, with all acknowledged records", 3, async (stage) => {
   await append(stage, "s1");
   await append(stage, "s4");

@@ -112,9 +112,8 @@ interface Job {
 }
 
 interface SourceState {
-  readonly end: string;
   /** Changes with anything in the stream's log, even with an election. */
-  readonly digest: string;
+  readonly log: string;
   readonly keptUntilS: bigint | undefined;
 }
 
@@ -273,8 +272,12 @@ class Run {
   async #catchUp(job: Job, latestDigest: Uint8Array | undefined): Promise<void> {
     const { copy } = job;
     try {
+      // With a target, a try may read the source. Repeated tries would keep an idle stream from expiring.
+      const idle = job.stopped && job.hadTarget !== false && (await this.#retries.run(() => copy.sourceIfIdle()));
+      const source = idle || (await this.#retries.run(() => copy.catchUp(latestDigest), { progress: () => copy.end }));
       // The replica that describes the stream may lag behind the one that has listed it.
-      job.tried = stateOf(await this.#retries.run(() => copy.catchUp(latestDigest), { progress: () => copy.end }));
+      job.tried = stateOf(source);
+      if (idle) return;
       if (job.stopped) notice(`copying "${copy.name}" again`);
       job.stopped = undefined;
     } catch (error) {
@@ -311,10 +314,9 @@ class Run {
 }
 
 function isDue({ copy, tried, stopped, hadTarget }: Job, stream: Stream): boolean {
-  const { end, digest, keptUntilS } = stateOf(stream);
-  if (!stopped) return end !== tried?.end || digest !== tried.digest || keptUntilS !== tried.keptUntilS;
-  // With a target, a try may read the source. Repeated tries would keep an idle stream from expiring.
-  if (end === tried?.end && copy.hasIdleTtl && hadTarget !== false) return false;
+  const { log, keptUntilS } = stateOf(stream);
+  if (!stopped) return log !== tried?.log || keptUntilS !== tried.keptUntilS;
+  if (log === tried?.log && copy.idleContent !== undefined && hadTarget !== false) return false;
   return performance.now() >= stopped.retryAtMs;
 }
 
@@ -324,11 +326,7 @@ function isBrief({ settings }: Stream): boolean {
 
 /** Uses only the fields of a brief description. */
 function stateOf({ id, highWatermark, digest, keptUntil }: Stream): SourceState {
-  return {
-    end: [id, highWatermark].join(),
-    digest: Buffer.from(digest).toString("latin1"),
-    keptUntilS: keptUntil?.seconds,
-  };
+  return { log: [id, highWatermark, Buffer.from(digest).toString("base64")].join(), keptUntilS: keptUntil?.seconds };
 }
 
 /** Whether the other streams would fail in the same way. */

@@ -37,8 +37,8 @@ export class StreamCopy {
   readonly name: string;
   /** The target's next offset, as far as it is known. */
   end = 0n;
-  /** Whether a read would keep the source from expiring. */
-  hasIdleTtl = false;
+  /** What the source had at the last try. Undefined unless it has an idle lifetime, which a read would renew. */
+  idleContent: string | undefined;
   readonly #context: CopyContext;
   #target: Target | undefined;
 
@@ -58,25 +58,44 @@ export class StreamCopy {
    * @throws {CommandError}
    */
   async catchUp(latestDigest?: Uint8Array): Promise<Stream> {
+    const source = await this.#describeSource(latestDigest);
+    if ((source.archive?.totalBytes ?? source.storedBytes) <= smallStreamMaxBytes) return await this.#copy(source);
+    const { largeStreams } = this.#context;
+    const mustWait = largeStreams.isFull;
+    await largeStreams.acquire();
+    try {
+      // Retention may have trimmed the source during the wait.
+      return await this.#copy(mustWait ? await this.#describeSource(latestDigest) : source);
+    } finally {
+      largeStreams.release();
+    }
+  }
+
+  /** The source's description, if it has an idle lifetime and has not changed since the last try. */
+  async sourceIfIdle(): Promise<Stream | undefined> {
+    if (this.idleContent === undefined) return undefined;
+    const source = await this.#context.source.describe(this.name);
+    return idleContentOf(source) === this.idleContent ? source : undefined;
+  }
+
+  async #copy(source: Stream): Promise<Stream> {
     const { follows } = this.#context;
     const known = this.#target;
     this.#target = undefined;
-    const source = await this.#describeSource(latestDigest);
-    this.hasIdleTtl = Boolean(source.settings?.idleTtlS);
+    this.idleContent = idleContentOf(source);
     const isKnown = known !== undefined && this.#mayContinue(known, source);
     const target = isKnown ? known : await this.#open(source);
     if (target === undefined) return source;
     const start = this.end;
     try {
-      await this.#withMemoryFor(source, async () => {
-        await this.#copySnapshot(source, target);
-        await this.#copyRecords(source, target, source.highWatermark);
-      });
+      await this.#copySnapshot(source, target);
+      await this.#copyRecords(source, target, source.highWatermark);
       if (source.closed && !target.closed) await this.#close(source, target);
       // Readers keep the source alive, so its copy needs a read too.
       if (isKnown && this.end === start && target.hasIdleTtl) await this.#context.target.describeLatest(this.name);
     } catch (error) {
-      if (isKnown && hasReason(error, "STREAM_NOT_FOUND", "STREAM_REPLACED")) return await this.catchUp();
+      if (isKnown && hasReason(error, "STREAM_NOT_FOUND", "STREAM_REPLACED"))
+        return await this.#copy(await this.#describeSource());
       throw hasReason(error, "HISTORY_CHANGED") ? otherHistory(this.end) : error;
     }
     if (target.closed && !source.closed && !follows)
@@ -86,18 +105,11 @@ export class StreamCopy {
   }
 
   /** A single pass must get all acknowledged records. It asks the leader only if necessary, because that wakes the stream. */
-  async #describeSource(latestDigest: Uint8Array | undefined): Promise<Stream> {
+  async #describeSource(latestDigest?: Uint8Array): Promise<Stream> {
     const { source: side, follows } = this.#context;
     if (follows) return await side.describe(this.name);
     const described = latestDigest && (await side.describe(this.name));
     return described && sameBytes(described.digest, latestDigest) ? described : await side.describeLatest(this.name);
-  }
-
-  async #withMemoryFor({ storedBytes, archive }: Stream, work: () => Promise<void>): Promise<void> {
-    if ((archive?.totalBytes ?? storedBytes) <= smallStreamMaxBytes) return await work();
-    const { largeStreams } = this.#context;
-    await largeStreams.acquire();
-    await work().finally(() => largeStreams.release());
   }
 
   /** Without a digest, new records must wait until `openTarget` has compared the two streams. */
@@ -197,6 +209,12 @@ export class StreamCopy {
     await this.#context.target.call(({ streams }, options) => streams.closeStream(request, options));
     target.closed = true;
   }
+}
+
+function idleContentOf(source: Stream): string | undefined {
+  const { id, highWatermark, closed, settings, settingsVersion } = source;
+  if (!settings?.idleTtlS) return undefined;
+  return [id, originOf(source).branchedMicros, highWatermark, closed, snapshotKey(source), settingsVersion].join();
 }
 
 /** Equal snapshots have equal keys. */

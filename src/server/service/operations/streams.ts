@@ -80,8 +80,8 @@ const namedForksMax = 100;
 const describedAtOnce = 16;
 /** Time limit for describing each remaining stream, once a page has used up its time budget (see `pageRequester`). */
 const lateStreamMs = 100;
-/** The part of a page's time budget that it may spend waiting for the catalogue's leader. */
-const catchUpShare = 0.5;
+/** The part of a page's remaining time that it may spend waiting for the catalogue's leader, or for the ends of idle logs. */
+const waitShare = 0.5;
 
 const streamIdParameter = { field: "streamId", description: "Fail unless the stream still has this id" } as const;
 const prefixParameter = {
@@ -392,7 +392,7 @@ async function listStreams(api: ApiContext, request: ListStreamsRequest, call: C
   const stale = !(await catchesUp(api, call)) || undefined;
   const policyChanges = api.permissions.changes;
   const { streams: listed, prefixes, nextPageToken } = await viewablePage(api, request, limit, call);
-  const described = new Map(request.brief && !stale ? await call.race(describeIdle(api, listed)) : []);
+  const described = new Map(request.brief && !stale ? await call.race(describeIdle(api, listed, requester)) : []);
   const others = listed.flatMap((named) => (described.has(named.id) ? [] : (servedOf(api, named, requester) ?? [])));
   for (const stream of await describeAll(others, call, preview))
     described.set(Number(stream.id), withDetails(api, stream, call));
@@ -408,7 +408,7 @@ async function listStreams(api: ApiContext, request: ListStreamsRequest, call: C
 /** Waits for the creations and deletions that other nodes have acknowledged. False if no leader confirms them in time. */
 async function catchesUp(api: ApiContext, call: Call): Promise<boolean> {
   if (openStreams(api).isStale?.()) return false;
-  const waitMs = Math.min(api.limits.leaderMaxWaitMs, call.remainingMs ?? Number.POSITIVE_INFINITY) * catchUpShare;
+  const waitMs = Math.min(api.limits.leaderMaxWaitMs, call.remainingMs ?? Number.POSITIVE_INFINITY) * waitShare;
   const caughtUp = openStreams(api).caughtUp(pageRequester(api, call));
   if (!(await call.race(settlesWithin(api.clock, caughtUp, waitMs)))) return false;
   return await caughtUp.then(
@@ -418,10 +418,15 @@ async function catchesUp(api: ApiContext, call: Call): Promise<boolean> {
 }
 
 /** The brief descriptions of those streams that are idle, by id. The catalogue must be current. */
-async function describeIdle(api: ApiContext, listed: readonly NamedStream[]): Promise<[number, StreamMessage][]> {
+async function describeIdle(
+  api: ApiContext,
+  listed: readonly NamedStream[],
+  page: Requester,
+): Promise<[number, StreamMessage][]> {
   const names = new Map(listed.map(({ id, name }) => [id, name]));
   // The caller may lack the permission to ask the other nodes.
-  const logs = await servingState(api.state()).idleLogs?.agreed([...names.keys()], itself, "majority");
+  const requester = { ...itself, remainingMs: Math.ceil((page.remainingMs ?? 0) * waitShare) };
+  const logs = await servingState(api.state()).idleLogs?.agreed([...names.keys()], requester, "majority");
   return (logs ?? []).map(({ streamId, nextOffset, digest }) => {
     const keptUntilMicros = openStreams(api).keptUntilMicrosOf(streamId);
     const stream = create(StreamSchema, {

@@ -14,6 +14,8 @@ export interface Thresholds {
   readonly pushPairsMax: number;
   /** A stream keeps its objects for at least this long after a use. */
   readonly residentMinMs: number;
+  /** A pass creates or removes at most this many logs at once, and so do the changes of the catalogue. */
+  readonly logsAtOnceMax: number;
   /** The size of a page of the catalogue. A page has at least one entry. */
   readonly pageMaxBytes: number;
   /** The size at which a segment of `_meta` rolls is a multiple of this. */
@@ -25,6 +27,7 @@ export const defaultThresholds: Thresholds = {
   formerStreamsMax: 10_000,
   residentMax: 10_000,
   residentMinMs: 250,
+  logsAtOnceMax: 256,
   pageMaxBytes: 256 << 10,
   pushPairsMax: 200_000,
   metaSegmentBytes: 4 << 20,

@@ -8,6 +8,7 @@ import { sleep } from "../base/sleep.ts";
 import type { Clock } from "../host/clock.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
 import { TailraceError } from "../model/errors.ts";
+import type { Thresholds } from "../model/thresholds.ts";
 import type { Replicas } from "../replica/replicas.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import { type MetaLog, metaGroup } from "./meta-log.ts";
@@ -18,6 +19,7 @@ export interface LocalLogsOptions {
   readonly logs: Replicas;
   readonly meta: Pick<MetaLog, "catalogue">;
   readonly clock: Clock;
+  readonly thresholds: Pick<Thresholds, "logsAtOnceMax">;
   readonly residents: Pick<ResidentStreams, "get" | "resident">;
   /** Counts the logs of the streams that are not resident, and the stray ones. */
   readonly usage: Pick<Usage, "add">;
@@ -25,8 +27,6 @@ export interface LocalLogsOptions {
   readonly failed: (error: unknown) => void;
 }
 
-/** Maximum number of logs that a pass creates or removes at once, and that changes of the catalogue create at once. */
-export const logsAtOnceMax = 256;
 /** A pass lets other tasks run after this many batches. */
 const batchesPerTask = 16;
 /** A cluster node's first pass delays its start, so it leaves further missing logs to the next one. */
@@ -90,9 +90,9 @@ export class LocalLogs {
    * or to the first append. Logs beyond `logsAtOnceMax` wait for a pass.
    */
   createIfPlaced(id: number): void {
-    const { logs, meta, failed } = this.#options;
+    const { logs, meta, thresholds, failed } = this.#options;
     // If the log exists but could not be opened yet, leave it to a pass.
-    if (this.#creating >= logsAtOnceMax || logs.isStandalone || logs.isHere(id)) return;
+    if (this.#creating >= thresholds.logsAtOnceMax || logs.isStandalone || logs.isHere(id)) return;
     const stored = meta.catalogue.stream(id);
     if (stored === undefined || stored.nodes.length === 0 || !logs.holds(stored)) return;
     this.#creating += 1;
@@ -194,6 +194,7 @@ export class LocalLogs {
    * @param work Resolves with whether to continue.
    */
   async #inBatches(all: IdRows, startId: number, work: (ids: readonly number[]) => Promise<boolean>): Promise<number> {
+    const { logsAtOnceMax } = this.#options.thresholds;
     let nextId = all.next(startId) === undefined ? 0 : startId;
     // Ids that are added meanwhile must not keep the pass from ending.
     for (let batch = 1, left = all.size; left > 0 && !this.#isStopped; batch++, left -= logsAtOnceMax) {

@@ -228,7 +228,7 @@ export class LocalStreams implements Streams<LocalStream> {
     };
     const residents = new ResidentStreams({ context: this.#context, meta, archive, clock, thresholds });
     this.#residents = residents;
-    this.#logs = new LocalLogs({ logs, meta, clock, failed, residents, usage: this.#context.usage });
+    this.#logs = new LocalLogs({ logs, meta, clock, thresholds, failed, residents, usage: this.#context.usage });
     logs.follow({
       isIdle: (id) => residents.resident(id) === undefined && meta.catalogue.has(id),
       nodesOf: (id) => meta.catalogue.nodesOf(id),

@@ -9,7 +9,6 @@ import { defaultThresholds } from "../model/thresholds.ts";
 import { ReplicationFactors } from "../placement/replication-factors.ts";
 import type { Replicas } from "../replica/replicas.ts";
 import { StandaloneReplicas } from "../replica/standalone.ts";
-import { logsAtOnceMax } from "./local-logs.ts";
 
 const { fewStreamsMax } = defaultThresholds;
 
@@ -112,7 +111,7 @@ test("missing logs are created in batches once the catalogue is current, and the
   assert.deepEqual([await visitsOfPass(), [...wiped.groups()].length], [0, 1]);
   node.isCurrent = true;
   await streams.reconcile();
-  assert.ok(node.creatingMax <= logsAtOnceMax, `${node.creatingMax} at once`);
+  assert.ok(node.creatingMax <= defaultThresholds.logsAtOnceMax, `${node.creatingMax} at once`);
   assert.deepEqual([await visitsOfPass(), [...wiped.groups()].length], [0, 901]);
   streams.stop();
 });
@@ -128,7 +127,7 @@ test("a cluster node that lacks thousands of logs starts before it has created t
   const logs: Replicas = new StandaloneReplicas(wiped, defaultLimits);
   Object.assign(logs, { isStandalone: false, holds: () => true });
   const streams = await streamsOf(wiped, { logs });
-  assert.equal([...wiped.groups()].length, 1 + 4 * logsAtOnceMax);
+  assert.equal([...wiped.groups()].length, 1 + 4 * defaultThresholds.logsAtOnceMax);
   await streams.reconcile();
   assert.equal([...wiped.groups()].length, 2_001);
   streams.stop();

@@ -17,6 +17,7 @@ export default {
       pageMaxBytes: random.pick([1, 1, 300]),
       pushPairsMax: random.pick([3, 200_000]),
       metaSegmentBytes: random.pick([2_000, 6_000, 20_000]),
+      logsAtOnceMax: random.pick([1, 3, 256]),
     },
     log: { packAtLogs: random.between(3, 8), unusedLogsMax: 0 },
   }),

@@ -147,12 +147,12 @@ test("a follower tries a stopped stream again, though its source stays the same"
 test("a follower reads a stopped stream with an idle lifetime again only after a change", options, async () => {
   const [name, records] = ["resting/a", [{ value: new Uint8Array(2_000) }]];
   await source.client().log.append({ stream: name, records, settings: { idleTtlS: 3_600n } });
-  await target.client().streams.createStream({ name, settings: { batchMaxBytes: 1_024 } });
+  await target.client().streams.createStream({ name, settings: { batchMaxBytes: 1_024n } });
   using relay = await relayTo(source.url(), StreamService.method.listStreams, () => {});
   const countOf = (rpc: string) => relay.paths.filter((path) => path.endsWith(`/${rpc}`)).length;
   using follower = follow("resting/*", { from: relay.url });
   await follower.untilPrints(/cannot copy "resting\/a"/);
-  await target.client().streams.updateStream({ name, settings: { batchMaxBytes: 4_096 } });
+  await target.client().streams.updateStream({ name, settings: { batchMaxBytes: 4_096n } });
   // Like an election, a fence changes the digest, but nothing that is copied.
   await source.client().log.fence({ stream: name, token: Uint8Array.of(1) });
   const lists = countOf("ListStreams");

@@ -513,7 +513,8 @@ export class Tally {
       return;
     }
     const leader = likelyLeaderOf(g);
-    if (lacksLeader(g) && !isBetweenLeaders(g, this.#clock.monotonicMs())) this.leaderless(streams, g.log.voters);
+    const nowMs = this.#clock.monotonicMs();
+    if (lacksLeader(g, nowMs) && !isBetweenLeaders(g, nowMs)) this.leaderless(streams, g.log.voters);
     if (leader !== undefined) this.#addLeader(streams, leader);
   }
 

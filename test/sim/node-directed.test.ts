@@ -21,6 +21,7 @@ import type { RepairPlan } from "../../src/offline/repair-plan.ts";
 import { noTally } from "../../src/sim/node/backup-check.ts";
 import { appAddress, archive, type Shape } from "../../src/sim/node/cluster.ts";
 import { filesOf } from "../../src/sim/node/damage.ts";
+import { between } from "../../src/sim/node/faults.ts";
 import { copiesOn, repairPlanOf } from "../../src/sim/node/folders.ts";
 import { incidents, swapDisks } from "../../src/sim/node/incidents.ts";
 import { dataFolder, type Machine } from "../../src/sim/node/machine.ts";
@@ -844,6 +845,30 @@ directed("the status doesn't report a stream that is between two leaders", { vot
       assert.deepEqual((await operator.commands.status())?.cluster.leaderlessStreams, []);
     await transfer;
   }
+  for (const machine of cluster.members) machine.disk.slowness = 1;
+});
+
+directed("the status doesn't report a stream in its first election", { voters: 3 }, async ({ scene }) => {
+  const { cluster, world } = scene;
+  const [writer, ...others] = [cluster.machineOf("a"), cluster.machineOf("b"), cluster.machineOf("c")];
+  const reportedBy = async ({ url }: Machine) => {
+    const response = await cluster.through(url, ({ services }) => services.cluster.getServers({}));
+    return present(response.cluster, "a node has a status").leaderlessStreams.map(({ name }) => name);
+  };
+  const createUnreported = async (name: string) => {
+    const appended = cluster.through(writer.url, (client) => client.stream(name, { codec: text }).append("x"));
+    for (const endMs = world.nowMs + 3_000; world.nowMs < endMs; await world.sleep(20))
+      assert.deepEqual((await Promise.all([writer, ...others].map(reportedBy))).flat(), []);
+    await appended;
+  };
+  // A vote is sent when it has been synced.
+  for (const machine of cluster.members) machine.disk.slowness = 20;
+  await createUnreported("near");
+  // A first voter that is far from the others leaves the election to them.
+  const heal = cluster.network.add({ affects: between([writer]), slow: { delayMs: 300, bytesPerMs: 1_000 } });
+  await world.sleep(20_000);
+  await createUnreported("far");
+  heal();
   for (const machine of cluster.members) machine.disk.slowness = 1;
 });
 

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { group, ReplicaNode, until } from "../../../test/support/replica-node.ts";
 import { isCampaigning } from "../../raft/group.ts";
-import { restingReplica } from "./group-status.ts";
+import { lacksLeader, restingReplica } from "./group-status.ts";
 
 test("a group that wakes counts as leaderless only if its election takes long", async () => {
   const node = await ReplicaNode.make(() => ({}), { isDormant: true });
@@ -14,4 +14,9 @@ test("a group that wakes counts as leaderless only if its election takes long", 
   assert.deepEqual([isCampaigning(node.core), isResting()], [true, true]);
   node.clock.monotonicMs = () => 6_000;
   assert.equal(isResting(), false);
+});
+
+test("a new group counts as leaderless only if its first election takes long", async () => {
+  const node = await ReplicaNode.make(() => ({}));
+  assert.deepEqual([lacksLeader(node.core, 4_000), lacksLeader(node.core, 6_000)], [false, true]);
 });

@@ -3,14 +3,7 @@
  * @module
  */
 
-import {
-  type Group,
-  isCampaigning,
-  isOnlyVoter,
-  isUnanswered,
-  type PendingFetch,
-  upstreamOf,
-} from "../../raft/group.ts";
+import { type Group, isCampaigning, isOnlyVoter, type PendingFetch, upstreamOf } from "../../raft/group.ts";
 import { durableEndOf } from "../../raft/quorum.ts";
 import { type NodeId, nodeOf, type ReplicaId } from "../../raft/types.ts";
 import type { ReplicaFacts } from "../../replica/idle-replicas.ts";
@@ -18,6 +11,8 @@ import type { RaftDriver } from "../../replica/raft-driver.ts";
 
 /** A leadership transfer takes a few round trips. */
 const betweenLeadersMs = 1_000;
+/** Enough for an election timeout and a second term, which follow if the first voter is slow or far away. */
+const firstElectionMs = 5_000;
 
 /** A follower of a group that this node leads: a voter, or a non-voter that fetches from this node. */
 export interface FollowerStatus {
@@ -57,12 +52,9 @@ export function isLed(g: Group): boolean {
 }
 
 /** Whether the lack of a leader is worth a report. A busy cluster always has some streams in their first election. */
-export function lacksLeader(g: Group): boolean {
-  const { role, term, log } = g;
-  if (role.kind === "candidate") return role.first === undefined && !isLed(g);
-  const upstream = upstreamOf(g);
-  const isFetching = role.kind === "follower" && upstream !== undefined && isUnanswered(upstream);
-  return !isLed(g) && !(isFetching && term === 1 && log.end === 1);
+export function lacksLeader(g: Group, nowMs: number): boolean {
+  const isNew = !g.wasLed && g.log.end === 1 && nowMs < (g.leaderlessSinceMs ?? nowMs) + firstElectionMs;
+  return !isLed(g) && !isNew;
 }
 
 /** Whether the leader has only just left, as it does in many groups when leaders move back after a node's restart. */

@@ -101,7 +101,7 @@ function metricsOf(driver: RaftDriver, group: number, name: string): GroupMetric
     name,
     term: g.term,
     role: roleOf(g),
-    hasLeader: !lacksLeader(g),
+    hasLeader: !lacksLeader(g, driver.options.clock.monotonicMs()),
     applyLag: Math.max(known - replica.log.commit.index, 0),
     followers: followersOf(g).map((follower) => ({
       node: follower.node,

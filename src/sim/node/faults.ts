@@ -196,7 +196,7 @@ async function outage({ cluster, group, random, lasts }: Target, what: string, e
 }
 
 /** The links between the group and the other nodes. */
-function between(group: readonly Machine[]): LinkFault["affects"] {
+export function between(group: readonly Machine[]): LinkFault["affects"] {
   const inside = new Set(group.map(({ address }) => address));
   return (from, to) => from !== appAddress && to !== appAddress && inside.has(from) !== inside.has(to);
 }

@@ -10,7 +10,6 @@ import { Replica } from "../../../src/replica/replica.ts";
 import { PeerProbes } from "../../../src/routing/peer-probes.ts";
 import { ServerState } from "../../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { temporaryFolder } from "../../support/data-folder.ts";
-import { eventually } from "../../support/eventually.ts";
 import { watchCalls } from "../../support/method-calls.ts";
 import { Metrics } from "../../support/metrics.ts";
 import { until } from "../../support/until.ts";
@@ -121,29 +120,6 @@ test("readers that wait at an observer get a new stream from its own copy, witho
     calls.filter((method) => method !== "CreateStream"),
     [],
   );
-});
-
-test("streams in their first election are not reported as leaderless", { timeout }, async () => {
-  await using client = connect(urlOf("b"));
-  let rounds = 0;
-  // A stall of this process can outlast a first election, and that is worth a report.
-  await eventually(async () => {
-    const prefix = `young/${rounds++}`;
-    let isCreating = true;
-    const create = async (id: string) => {
-      for (let at = 0; at < 15; at++) await send("PUT", `${urlOf(id)}/v1/stream/${prefix}/${id}/${at}`);
-    };
-    const created = Promise.all(voters.map(create)).finally(() => {
-      isCreating = false;
-    });
-    const reported: string[] = [];
-    while (isCreating) {
-      const { cluster } = await client.services.cluster.getServers({});
-      reported.push(...(cluster?.leaderlessStreams.map(({ name }) => name) ?? assert.fail()));
-    }
-    await created;
-    assert.deepEqual(reported, []);
-  });
 });
 
 test("an observer redirects a first append without waiting for a leader", { timeout }, async (t) => {

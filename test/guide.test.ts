@@ -1,6 +1,6 @@
 /**
  * Follows the guide, and compares the output of its commands. test/browser/docs.test.ts runs its web application,
- * test/examples/offline-chat.test.ts its offline chat, test/browser/generated-clients.test.ts its generated clients,
+ * test/examples/offline-chat.test.ts its offline chat, test/browser/generated-clients.scaled.test.ts its generated clients,
  * test/cluster/recovery/page-commands.test.ts its cluster on several hosts,
  * and test/cluster/deploy/fly*.test.ts its Fly.io setup.
  */

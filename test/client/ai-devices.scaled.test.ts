@@ -11,7 +11,7 @@ import { toRequestError } from "../../src/client/common/errors.ts";
 import { connect, type Tailrace } from "../../src/client/index.ts";
 import { createFetchTransport } from "../../src/client/transport/fetch-transport.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
-import { runsOf } from "../support/long.ts";
+import { longTest, runsOf } from "../support/long.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { needsPostgres, startPostgres } from "../support/postgres.ts";
 import { repository } from "../support/released.ts";
@@ -41,16 +41,20 @@ after(async () => {
 
 test("in the cluster, no turn vanishes, no tool runs twice, and all tabs end equal", slow, () => runAll(undefined));
 
-test("in PostgreSQL, no turn vanishes, no tool runs twice, and all tabs end equal", {
-  ...slow,
-  ...needsPostgres,
-}, async (t) => {
-  const postgres = await startPostgres();
-  t.after(() => postgres.stop());
-  const store = postgresStore(postgres.pool);
-  await store.createTable();
-  await runAll(store);
-});
+longTest(
+  "in PostgreSQL, no turn vanishes, no tool runs twice, and all tabs end equal",
+  {
+    ...slow,
+    ...needsPostgres,
+  },
+  async (t) => {
+    const postgres = await startPostgres();
+    t.after(() => postgres.stop());
+    const store = postgresStore(postgres.pool);
+    await store.createTable();
+    await runAll(store);
+  },
+);
 
 async function runAll(store: ChatStore | undefined): Promise<void> {
   const counts = { turns: 0, payments: 0, deaths: 0, stale: 0, guessed: 0, conflicts: 0 };

@@ -70,7 +70,7 @@ const accepted: Record<string, () => string | object> = {
   "the most numbers": () => asking(JSON.stringify(times(limits.turnValuesMax - 10, (at) => at / 7e-100))),
 };
 
-for (const language of languages) {
+for (const language of variantsOf(languages)) {
   describe(language, language === "Python" ? needs(downloads.python) : {}, () => {
     /** Runs requests at a new backend, and checks what they have cost. */
     async function measured(name: string, act: (backend: Backend, user: string) => Promise<void>) {

@@ -1,4 +1,5 @@
 /** Signing in to the console, and its view of permissions, the policy and tokens. */
+
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { after, before, describe, test } from "node:test";
@@ -12,6 +13,7 @@ import { ifChromium, launchChromium } from "../browser/support/pages.ts";
 import { ask, askRpc, bearer, Credentials, issuer } from "../protocols/support/secured-node.ts";
 import { startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { longTest } from "../support/long.ts";
 import { startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
 import { type ConsoleOptions, checkLooks, markup, rowsOf, signIn, withConsole } from "./support/console.ts";
@@ -422,40 +424,44 @@ describe("access in the console", ifChromium, () => {
     });
   });
 
-  test("a node that restarted without a majority doesn't claim that permissions are lacking", {
-    timeout: 180_000,
-  }, async () => {
-    const known = await Credentials.create(temporaryFolder());
-    const admin = await known.certificate("root", { roles: ["admin"] });
-    const cluster = await startCluster({ nodes: 3, tls: known.authority });
-    try {
-      await askRpc(cluster.node(0).url, "StreamService/CreateStream", { name: "kept" }, admin);
-      await cluster.end("SIGKILL");
-      cluster.node(0).start();
-      await cluster.node(0).process.untilPrinted("Serving at");
-      const { certificate, key } = await known.authority.make({
-        kind: "client",
-        name: "ada",
-        roles: ["admin"],
-      });
-      const clientCertificates = [
-        { origin: cluster.node(0).url, cert: Buffer.from(certificate), key: Buffer.from(key) },
-      ];
-      const isWaiting = (page: Page) => page.getByText("This node has not caught up with a leader").waitFor();
-      await withConsole(browser, `${cluster.node(0).url}/console/`, isWaiting);
-      const body = async (page: Page) => {
-        await isWaiting(page);
-        await checkLooks(page, "waiting");
-        await page.getByRole("link", { name: "See the state of the cluster" }).click();
-        await page.getByText("Nodes up").waitFor();
-        await page.goBack();
-        cluster.node(1).start();
-        await cluster.node(0).ready();
-        await page.getByText("No records", { exact: true }).waitFor();
-      };
-      await withConsole(browser, `${cluster.node(0).url}/console/#/streams/kept`, body, { clientCertificates });
-    } finally {
-      await cluster.close();
-    }
-  });
+  longTest(
+    "a node that restarted without a majority doesn't claim that permissions are lacking",
+    {
+      timeout: 180_000,
+    },
+    async () => {
+      const known = await Credentials.create(temporaryFolder());
+      const admin = await known.certificate("root", { roles: ["admin"] });
+      const cluster = await startCluster({ nodes: 3, tls: known.authority });
+      try {
+        await askRpc(cluster.node(0).url, "StreamService/CreateStream", { name: "kept" }, admin);
+        await cluster.end("SIGKILL");
+        cluster.node(0).start();
+        await cluster.node(0).process.untilPrinted("Serving at");
+        const { certificate, key } = await known.authority.make({
+          kind: "client",
+          name: "ada",
+          roles: ["admin"],
+        });
+        const clientCertificates = [
+          { origin: cluster.node(0).url, cert: Buffer.from(certificate), key: Buffer.from(key) },
+        ];
+        const isWaiting = (page: Page) => page.getByText("This node has not caught up with a leader").waitFor();
+        await withConsole(browser, `${cluster.node(0).url}/console/`, isWaiting);
+        const body = async (page: Page) => {
+          await isWaiting(page);
+          await checkLooks(page, "waiting");
+          await page.getByRole("link", { name: "See the state of the cluster" }).click();
+          await page.getByText("Nodes up").waitFor();
+          await page.goBack();
+          cluster.node(1).start();
+          await cluster.node(0).ready();
+          await page.getByText("No records", { exact: true }).waitFor();
+        };
+        await withConsole(browser, `${cluster.node(0).url}/console/#/streams/kept`, body, { clientCertificates });
+      } finally {
+        await cluster.close();
+      }
+    },
+  );
 });

@@ -1,4 +1,5 @@
 /** The console's view of cursors, groups and dead letters. */
+
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { after, before, describe, test } from "node:test";
@@ -13,6 +14,7 @@ import { RecordSchema } from "../../src/wire/gen/tailrace/v1/record_pb.ts";
 import { ifChromium, launchChromium } from "../browser/support/pages.ts";
 import { audience, Credentials, issuer, storePolicy } from "../protocols/support/secured-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { longTest } from "../support/long.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
 import { checkLooks, markup, rowsOf, withConsole } from "./support/console.ts";
@@ -389,7 +391,7 @@ describe("the console's consumers", ifChromium, () => {
     });
   });
 
-  test("dead letters come in pages, also if they are large or far apart", { timeout }, async () => {
+  longTest("dead letters come in pages, also if they are large or far apart", { timeout }, async () => {
     const [stream, dead] = ["paged", "paged-failed"];
     await fail(stream, "billing", dead, orders(30));
     const foreign = { headers: [{ name: "tailrace-group", value: bytes("shipping") }] };
@@ -425,7 +427,7 @@ describe("the console's consumers", ifChromium, () => {
     await open("consumers/team/jobs", body, "reader");
   });
 
-  test("over a thousand cursors come in pages, and a search covers all of them", { timeout }, async () => {
+  longTest("over a thousand cursors come in pages, and a search covers all of them", { timeout }, async () => {
     for (const stream of ["many/a", "many/b"]) {
       await append(stream, orders(1));
       for (let first = 0; first < 600; first += 50) {

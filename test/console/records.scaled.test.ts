@@ -16,7 +16,7 @@ import { ifChromium, launchChromium } from "../browser/support/pages.ts";
 import { storePolicy } from "../protocols/support/secured-node.ts";
 import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
-import { isLong } from "../support/long.ts";
+import { longTest } from "../support/long.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
 import { checkLooks, markup, rowsOf, withConsole } from "./support/console.ts";
@@ -149,29 +149,33 @@ describe("the console's records", ifChromium, () => {
     });
   });
 
-  test("shows the first rows of a large page while the others load, and reads none twice", { timeout }, async () => {
-    for (let count = 0; count < 60; count++) await append("shop/slow", [{ value: randomBytes(48_000) }]);
-    await open("shop/orders", async (page) => {
-      await showsOffsets(page, range(119, 70));
-      let release = () => {};
-      const released = new Promise<void>((resolve) => {
-        release = resolve;
+  longTest(
+    "shows the first rows of a large page while the others load, and reads none twice",
+    { timeout },
+    async () => {
+      for (let count = 0; count < 60; count++) await append("shop/slow", [{ value: randomBytes(48_000) }]);
+      await open("shop/orders", async (page) => {
+        await showsOffsets(page, range(119, 70));
+        let release = () => {};
+        const released = new Promise<void>((resolve) => {
+          release = resolve;
+        });
+        let receivedBytes = 0;
+        await page.route("**/Read", async (route) => {
+          if (receivedBytes > 48_000) await released;
+          const response = await route.fetch();
+          receivedBytes += (await response.body()).length;
+          await route.fulfill({ response });
+        });
+        await page.goto(urlOf("shop/slow"));
+        await showsOffsets(page, range(59, 57));
+        await page.getByText("Offsets 57 to 59, loading more…").waitFor();
+        release();
+        await showsOffsets(page, range(59, 10));
+        assert.equal(Math.floor(receivedBytes / 48_000), 50);
       });
-      let receivedBytes = 0;
-      await page.route("**/Read", async (route) => {
-        if (receivedBytes > 48_000) await released;
-        const response = await route.fetch();
-        receivedBytes += (await response.body()).length;
-        await route.fulfill({ response });
-      });
-      await page.goto(urlOf("shop/slow"));
-      await showsOffsets(page, range(59, 57));
-      await page.getByText("Offsets 57 to 59, loading more…").waitFor();
-      release();
-      await showsOffsets(page, range(59, 10));
-      assert.equal(Math.floor(receivedBytes / 48_000), 50);
-    });
-  });
+    },
+  );
 
   test("starts at a local time, an ISO time or an age", { timeout }, async () => {
     const first = await append("shop/timed", orders(0, 1));
@@ -252,7 +256,7 @@ describe("the console's records", ifChromium, () => {
     });
   });
 
-  test("a search can be stopped, ends at its limit, and continues", { timeout }, async () => {
+  longTest("a search can be stopped, ends at its limit, and continues", { timeout }, async () => {
     await append("shop/hay", [{ value: bytes("needle") }]);
     const hay = Array.from({ length: 10_000 }, () => ({ value: bytes("hay") }));
     for (let batch = 0; batch < 26; batch++) await append("shop/hay", hay);
@@ -342,46 +346,50 @@ describe("the console's records", ifChromium, () => {
     });
   });
 
-  test("values of 1 MiB don't hang the page, and can be read to their end, copied and saved", { timeout }, async () => {
-    const half = largeBytes / 2;
-    const large = [
-      { value: bytes(`"${"é".repeat(half - 3)}end"`), ending: /éend"$/ },
-      { value: bytes(`"${"\\n".repeat(half - 3)}end"`), ending: /\\nend"$/ },
-      { value: bytes("[".repeat(half) + "]".repeat(half)), ending: /\n {2}\]\n\]$/ },
-      { value: bytes(`[${"0,".repeat(half - 2)}7]`), ending: /0,\n {2}7\n\]$/ },
-      { value: bytes(`${"[".repeat(largeBytes - 3)}end`), ending: /\[end$/ },
-      { value: Uint8Array.from({ length: largeBytes }, (_, at) => at), ending: /ee ef +\.{16}$/ },
-    ];
-    for (const { value } of [...large, ...large]) await append("shop/large", [{ value }]);
-    await open("shop/large", async (page) => {
-      await showsOffsets(page, range(11, 4));
-      await link(page, "Older").click();
-      await showsOffsets(page, range(3, 0));
-      await page.evaluate(`longestMs = 0; new PerformanceObserver((list) => {
+  longTest(
+    "values of 1 MiB don't hang the page, and can be read to their end, copied and saved",
+    { timeout },
+    async () => {
+      const half = largeBytes / 2;
+      const large = [
+        { value: bytes(`"${"é".repeat(half - 3)}end"`), ending: /éend"$/ },
+        { value: bytes(`"${"\\n".repeat(half - 3)}end"`), ending: /\\nend"$/ },
+        { value: bytes("[".repeat(half) + "]".repeat(half)), ending: /\n {2}\]\n\]$/ },
+        { value: bytes(`[${"0,".repeat(half - 2)}7]`), ending: /0,\n {2}7\n\]$/ },
+        { value: bytes(`${"[".repeat(largeBytes - 3)}end`), ending: /\[end$/ },
+        { value: Uint8Array.from({ length: largeBytes }, (_, at) => at), ending: /ee ef +\.{16}$/ },
+      ];
+      for (const { value } of [...large, ...large]) await append("shop/large", [{ value }]);
+      await open("shop/large", async (page) => {
+        await showsOffsets(page, range(11, 4));
+        await link(page, "Older").click();
+        await showsOffsets(page, range(3, 0));
+        await page.evaluate(`longestMs = 0; new PerformanceObserver((list) => {
         for (const { duration } of list.getEntries()) longestMs = Math.max(longestMs, duration);
       }).observe({ type: "longtask" })`);
-      for (const [offset, { value, ending }] of large.entries()) {
-        await show(page, "shop/large", offset);
-        await button(page, "Previous part").click();
-        await until(async () => ending.test((await content(page).textContent()) ?? ""));
-        assert.ok((await page.locator("*").count()) < 20_000);
-        assert.ok((await downloaded(page, button(page, "Download the value"))).equals(value));
-      }
-      await page.context().grantPermissions(["clipboard-read", "clipboard-write"]);
-      await show(page, "shop/large", 3);
-      await button(page, "Copy the value").click();
-      await until(() =>
-        page.evaluate(`navigator.clipboard.readText().then((text) => text.length === ${largeBytes - 1})`),
-      );
-      await show(page, "shop/large", 5, "&as=text");
-      await button(page, "Send again").click();
-      await submit(page);
-      assert.ok(Buffer.from((await stored("shop/large", 12))[0]?.value ?? []).equals(large[5]?.value ?? bytes("")));
-      const longestMs = await page.evaluate<number>("longestMs");
-      console.log(`# the longest task with values of 1 MiB: ${longestMs} ms`);
-      assert.ok(longestMs < (isLong ? 5_000 : 15_000));
-    });
-  });
+        for (const [offset, { value, ending }] of large.entries()) {
+          await show(page, "shop/large", offset);
+          await button(page, "Previous part").click();
+          await until(async () => ending.test((await content(page).textContent()) ?? ""));
+          assert.ok((await page.locator("*").count()) < 20_000);
+          assert.ok((await downloaded(page, button(page, "Download the value"))).equals(value));
+        }
+        await page.context().grantPermissions(["clipboard-read", "clipboard-write"]);
+        await show(page, "shop/large", 3);
+        await button(page, "Copy the value").click();
+        await until(() =>
+          page.evaluate(`navigator.clipboard.readText().then((text) => text.length === ${largeBytes - 1})`),
+        );
+        await show(page, "shop/large", 5, "&as=text");
+        await button(page, "Send again").click();
+        await submit(page);
+        assert.ok(Buffer.from((await stored("shop/large", 12))[0]?.value ?? []).equals(large[5]?.value ?? bytes("")));
+        const longestMs = await page.evaluate<number>("longestMs");
+        console.log(`# the longest task with values of 1 MiB: ${longestMs} ms`);
+        assert.ok(longestMs < 5_000);
+      });
+    },
+  );
 
   test("appends exactly the bytes that were typed, once, although a response is lost", { timeout }, async () => {
     await connection.client.streams.createStream({ name: "shop/typed" });
@@ -429,7 +437,7 @@ describe("the console's records", ifChromium, () => {
     });
   });
 
-  test("a value that would block an input is edited as a file", { timeout }, async () => {
+  longTest("a value that would block an input is edited as a file", { timeout }, async () => {
     const values = [bytes("\n".repeat(1_000_000)), new Uint8Array(1_000_000), bytes("é漢 ".repeat(170_000))];
     for (const value of values) await append("shop/lines", [{ key: bytes("k"), value }]);
     await open("shop/lines", async (page) => {

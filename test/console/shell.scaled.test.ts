@@ -1,4 +1,5 @@
 /** The parts of the console that all views share: gRPC-Web, the keyboard, themes, URLs and the offline state. */
+
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import type { Browser } from "playwright-core";
@@ -6,6 +7,7 @@ import { connect } from "../../src/client/index.ts";
 import { ifChromium, launchChromium } from "../browser/support/pages.ts";
 import { separateHosts } from "../cluster/support/hosts.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { longTest } from "../support/long.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
@@ -127,7 +129,7 @@ describe("the console", ifChromium, () => {
     }),
   );
 
-  test("doesn't claim that there are no streams on a node that starts without a majority", options, () =>
+  longTest("doesn't claim that there are no streams on a node that starts without a majority", options, () =>
     withCluster({ nodes: 3, network: separateHosts }, async ({ nodes }) => {
       const [first = assert.fail()] = nodes;
       await using client = connect(first.url);

@@ -15,7 +15,7 @@ import { startAuditedNode } from "../protocols/support/audited-node.ts";
 import { Credentials, issuer } from "../protocols/support/secured-node.ts";
 import { archiveArgs, archiveSegments, fillSegments } from "../support/archived-streams.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
-import { isLong } from "../support/long.ts";
+import { longTest } from "../support/long.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
@@ -351,7 +351,7 @@ describe("the console's streams", ifChromium, () => {
     });
   });
 
-  test("an archived stream shows its parts, and its oldest records", options, async () => {
+  longTest("an archived stream shows its parts, and its oldest records", options, async () => {
     await fillSegments(node.url, "history");
     await archiveSegments(node.url, "history");
     await open("/history?offset=0", async (page) => {
@@ -360,12 +360,12 @@ describe("the console's streams", ifChromium, () => {
     });
   });
 
-  test("with many streams, the page loads and shows only a few hundred names", { timeout: 300_000 }, async () => {
+  longTest("with many streams, the page loads and shows only a few hundred names", { timeout: 300_000 }, async () => {
     const { streams } = client.services;
     const others = (await streams.listStreams({ pageSize: 1_000 })).streams;
     await Promise.all(others.map(({ name }) => streams.deleteStream({ name })));
     const number = (at: number, digits: number) => String(at).padStart(digits, "0");
-    const [prefixes, each] = isLong ? [50, 100] : [25, 30];
+    const [prefixes, each] = [50, 100];
     const half = prefixes * each;
     const last = number(half - 1, 4);
     const names = Array.from({ length: half }, (_, at) => [

@@ -10,7 +10,7 @@ import { connect, text } from "../../src/client/index.ts";
 import { ifChromium, launchChromium } from "../browser/support/pages.ts";
 import { separateHosts } from "../cluster/support/hosts.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
-import { isLong } from "../support/long.ts";
+import { longTest } from "../support/long.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { startRoundRobinProxy } from "../support/round-robin-proxy.ts";
 import { until } from "../support/until.ts";
@@ -135,7 +135,7 @@ describe("the console's live tail", ifChromium, () => {
     });
   });
 
-  test("keeps neither large records nor the responses of small ones beyond its window", { timeout }, async () => {
+  longTest("keeps neither large records nor the responses of small ones beyond its window", { timeout }, async () => {
     const filler = { value: new Uint8Array(1_000_000) };
     await append("large", 1);
     await tail(node.url, "large?key=small", async (page) => {
@@ -152,7 +152,7 @@ describe("the console's live tail", ifChromium, () => {
     });
   });
 
-  test("stays responsive, and its memory flat, at 10,000 records a second", { timeout }, async () => {
+  longTest("stays responsive, and its memory flat, at 10,000 records a second", { timeout }, async () => {
     const [perS, batchRecords] = [10_000, 100];
     const value = bytes(JSON.stringify({ sensor: "turbine-7", rpm: 1_480.5, note: "n".repeat(150) }));
     await append("fast", batchRecords, value);
@@ -171,7 +171,7 @@ describe("the console's live tail", ifChromium, () => {
       });
       const samples = [];
       try {
-        for (const atS of isLong ? [10, 20, 30, 40, 50, 60] : [5, 15, 25]) {
+        for (const atS of [10, 20, 30, 40, 50, 60]) {
           await until(() => appended >= atS * perS);
           const [newest = 0] = await offsetsOf(page);
           const behind = appended - newest;

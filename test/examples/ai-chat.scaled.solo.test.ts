@@ -14,7 +14,7 @@ import type { ServerProcess } from "../support/node-process.ts";
 import { needsPostgres, startPostgres } from "../support/postgres.ts";
 import { needs, unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
-import { downloads } from "../tools/downloads.ts";
+import { nextJs } from "../tools/downloads.ts";
 import { startExample } from "./support/applications.ts";
 import { startInNext, startInWorkerd, startOnPostgres } from "./support/chat-hosts.ts";
 import { ChatPage, isCount, type Shown } from "./support/chat-page.ts";
@@ -291,7 +291,7 @@ async function untilAnswered(pages: readonly ChatPage[], expected: readonly stri
   }
 }
 
-for (const engine of engines) {
+for (const engine of variantsOf([webkit, chromium, firefox])) {
   test(`in ${engine.name}, an open tab keeps up, a stale one keeps its draft, and a repeated approval pays once`, {
     timeout,
     ...engine.needs,
@@ -416,10 +416,10 @@ test("neither another site nor another user can rename or delete a chat", { time
   );
 });
 
-for (const [name, start, options] of [
+for (const [name, start, options] of variantsOf([
   ["workerd", startInWorkerd, {}],
-  ["Next.js", startInNext, needs(downloads.next)],
-] as const) {
+  ["Next.js", startInNext, needs(nextJs)],
+] as const)) {
   test(`in ${name}, an answer outlasts its request, a stop aborts the model, and one of several concurrent questions is answered`, {
     timeout,
     ...options,

@@ -1,4 +1,5 @@
 /** Backups and lists of a cluster whose idle streams are dormant and packed, in virtual time. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { backupNames, partsFolder, streamsOf } from "../../src/archive/manifest.ts";
@@ -12,6 +13,7 @@ import { noTally } from "../../src/sim/node/backup-check.ts";
 import { openStage, type Stage } from "../../src/sim/node/run.ts";
 import { simulate } from "../../src/sim/node/simulation.ts";
 import { World } from "../../src/sim/node/world.ts";
+import { variantsOf } from "../support/long.ts";
 
 const thresholds = { fewStreamsMax: 2, formerStreamsMax: 2, residentMax: 2, pageMaxBytes: 1 };
 const names = ["s0", "s1", "s2", "s3", "s4", "s5", "rolled"];
@@ -89,11 +91,11 @@ async function append({ app }: Stage, name: string): Promise<number> {
   return offset + 1;
 }
 
-for (const [what, voters, replicas] of [
+for (const [what, voters, replicas] of variantsOf([
+  ["nodes that each have some of the streams", 3, 2],
   ["a standalone node", 1, 0],
   ["a cluster", 3, 0],
-  ["nodes that each have some of the streams", 3, 2],
-] as const) {
+] as const)) {
   directed(
     `a backup of ${what} needs no election, and the next one reads no unchanged small stream`,
     voters,

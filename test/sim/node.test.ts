@@ -13,7 +13,7 @@ import { randomRuns } from "./support/random-runs.ts";
 const timeout = 600_000;
 
 describe("no record is lost without notice, and the operator gets a clean status", () => {
-  randomRuns(nodeSimulation, { from: 1, seeds: 12, mustCover: [], longFactor: 20 });
+  randomRuns(nodeSimulation, { from: 1, seeds: 6, mustCover: [], longFactor: 40 });
   const mustCover = ["a stream was archived"];
   randomRuns(nodeSimulation, { from: 1, seeds: 3, profile: "archive", mustCover, longFactor: 5 });
   const ofIdle = [

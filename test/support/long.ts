@@ -18,7 +18,7 @@ export function variantsOf<Variant>(all: readonly Variant[]): readonly Variant[]
   return isLong ? all : all.slice(0, 1);
 }
 
-/** Defines a test that only `npm run test:long` runs, because it varies another test. */
+/** Defines a test that only `npm run test:long` runs, because it varies another test or needs a large input. */
 export function longTest(
   name: string,
   options: TestOptions,

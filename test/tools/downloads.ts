@@ -65,16 +65,6 @@ export const downloads = {
     files: { "package.json": JSON.stringify({ dependencies: { ...dependencies, typescript: olderTypeScript } }) },
     script: `npm install ${npmFlags} --cache cache && rm -r node_modules`,
   }),
-  next: new Download("next", {
-    what: "Next.js",
-    needs: ["npm"],
-    files: {
-      "package.json": JSON.stringify({
-        dependencies: { next: "16.5.3", react: devDependencies.react, "react-dom": devDependencies["react-dom"] },
-      }),
-    },
-    script: `npm install ${npmFlags}`,
-  }),
   aiSdks: aiSdks.pinned,
   aiProviders: new Download("ai-providers", {
     what: "the AI SDK's providers for OpenAI, Anthropic, Google and compatible services",
@@ -105,12 +95,6 @@ export const downloads = {
     files: filesIn("examples/python-grpc", ["requirements.txt"]),
     script: "python3 -m venv env && env/bin/python -m pip download -q -d wheels -r requirements.txt && rm -r env",
   }),
-  javaExample: new Download("java-example", {
-    what: "the Maven artifacts of examples/java",
-    needs: ["mvn", "javac"],
-    files: filesIn("examples/java", ["pom.xml"]),
-    script: 'mvn -q -B "-Dmaven.repo.local=$PWD/repository" dependency:copy-dependencies compile && rm -r target',
-  }),
   conformance: new Download("conformance", {
     what: "h2spec and Connect's conformance suite, built with Go",
     needs: ["go"],
@@ -118,6 +102,24 @@ export const downloads = {
     script: 'GOBIN="$PWD" go install tool',
   }),
 };
+
+export const nextJs = new Download("next", {
+  what: "Next.js (only with --long)",
+  needs: ["npm"],
+  files: {
+    "package.json": JSON.stringify({
+      dependencies: { next: "16.5.3", react: devDependencies.react, "react-dom": devDependencies["react-dom"] },
+    }),
+  },
+  script: `npm install ${npmFlags}`,
+});
+
+export const javaExample = new Download("java-example", {
+  what: "the Maven artifacts of examples/java (only with --long)",
+  needs: ["mvn", "javac"],
+  files: filesIn("examples/java", ["pom.xml"]),
+  script: 'mvn -q -B "-Dmaven.repo.local=$PWD/repository" dependency:copy-dependencies compile && rm -r target',
+});
 
 /** Only a long test needs it. Compiler optimizations are off, and the build still takes minutes. */
 export const collector = new Download("collector", {

@@ -8,7 +8,7 @@ import { releasedCommits } from "../support/released.ts";
 import { toolPath } from "../support/tools.ts";
 import { installPackages, missingPackages } from "./debian.ts";
 import { cacheFolder, type Download } from "./download.ts";
-import { aiSdks, collector, dependenciesAt, downloads } from "./downloads.ts";
+import { aiSdks, collector, dependenciesAt, downloads, javaExample, nextJs } from "./downloads.ts";
 
 interface Step {
   readonly what: string;
@@ -25,7 +25,10 @@ if (unknown !== undefined) {
 }
 
 const system = systemSteps();
-const cached = [...Object.values(downloads), ...(flags.includes("--long") ? [collector, aiSdks.newest] : [])]
+const cached = [
+  ...Object.values(downloads),
+  ...(flags.includes("--long") ? [collector, aiSdks.newest, nextJs, javaExample] : []),
+]
   .flatMap(downloadSteps)
   .concat(releasedCommits.flatMap(releaseSteps));
 const steps = [...system, ...cached];

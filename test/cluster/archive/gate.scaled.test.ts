@@ -120,36 +120,40 @@ test("the gate opens once all nodes are upgraded and share one archive, and the 
   assert.match(stdout, /^problem on b: No answer.*\nproblem on c: There is no --archive/);
 });
 
-test("a majority opens the gate, and a node that returns to its failed claim uploads nothing", {
-  timeout,
-}, async () => {
-  const [shared, own] = [newFolder(), newFolder()];
-  const nodes = ids.map((id) => ({ id, args: archiveArgs(id === "c" ? own : shared) }));
-  await using cluster = await startCluster({ nodes });
-  const [a = "", , c = ""] = cluster.urls;
-  for (const name of ["orders", "later"]) await fillSegments(a, name);
-  const written = await valuesAt(a);
-  await lead({ id: "c", url: c }, "_meta");
-  await assertAllRejected(c, /claim to it is not visible to nodes a, b/);
+longTest(
+  "a majority opens the gate, and a node that returns to its failed claim uploads nothing",
+  {
+    timeout,
+  },
+  async () => {
+    const [shared, own] = [newFolder(), newFolder()];
+    const nodes = ids.map((id) => ({ id, args: archiveArgs(id === "c" ? own : shared) }));
+    await using cluster = await startCluster({ nodes });
+    const [a = "", , c = ""] = cluster.urls;
+    for (const name of ["orders", "later"]) await fillSegments(a, name);
+    const written = await valuesAt(a);
+    await lead({ id: "c", url: c }, "_meta");
+    await assertAllRejected(c, /claim to it is not visible to nodes a, b/);
 
-  for (const name of ["_meta", "orders"]) await lead({ id: "a", url: a }, name);
-  cluster.node("c").pause();
-  await archiveSegments(a, "orders");
-  await cluster.node("c").end("SIGKILL");
+    for (const name of ["_meta", "orders"]) await lead({ id: "a", url: a }, name);
+    cluster.node("c").pause();
+    await archiveSegments(a, "orders");
+    await cluster.node("c").end("SIGKILL");
 
-  await restart(cluster, "c", {});
-  await lead({ id: "c", url: c }, "later");
-  await withClient(c, ({ streams }) => streams.updateStream({ name: "later", settings: localRetention }));
-  await until(() => cluster.node("c").output.includes("is not the location that this cluster has chosen"));
-  assert.deepEqual(piecesIn(own), []);
-  await eventually(async () => {
-    assert.match((await run(a, ["cluster", "status"])).stdout, /On node c, /);
-  });
+    await restart(cluster, "c", {});
+    await lead({ id: "c", url: c }, "later");
+    await withClient(c, ({ streams }) => streams.updateStream({ name: "later", settings: localRetention }));
+    await until(() => cluster.node("c").output.includes("is not the location that this cluster has chosen"));
+    assert.deepEqual(piecesIn(own), []);
+    await eventually(async () => {
+      assert.match((await run(a, ["cluster", "status"])).stdout, /On node c, /);
+    });
 
-  await restart(cluster, "c", { args: archiveArgs(shared) });
-  await untilEvicted(c, "later");
-  assert.deepEqual(await valuesAt(c), written);
-});
+    await restart(cluster, "c", { args: archiveArgs(shared) });
+    await untilEvicted(c, "later");
+    assert.deepEqual(await valuesAt(c), written);
+  },
+);
 
 longTest(
   "a rolling upgrade archives nothing until its end, then what the release wrote",

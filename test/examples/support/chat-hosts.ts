@@ -10,7 +10,7 @@ import { read, root } from "../../support/doc-pages.ts";
 import { ServerProcess } from "../../support/node-process.ts";
 import { createWebApp, linkPackages } from "../../support/web-app.ts";
 import { bundleWorker, startWorker } from "../../support/workerd.ts";
-import { downloads } from "../../tools/downloads.ts";
+import { nextJs } from "../../tools/downloads.ts";
 
 type Host = ServerProcess & { readonly url: string };
 type Variables = Readonly<Record<"NODES" | "BACKEND_KEY" | "SERVICE_KEY", string>>;
@@ -36,13 +36,13 @@ export function startInWorkerd(env: Variables): Promise<Host> {
 
 export async function startInNext(variables: Variables): Promise<Host> {
   const folder = createProject("app/api/[action]/route.js");
-  linkPackages(folder, ["next", "react", "react-dom"], downloads.next.folder);
+  linkPackages(folder, ["next", "react", "react-dom"], nextJs.folder);
   // Here the packages are links out of the project, and the client is TypeScript.
   const config = { turbopack: { root: "/" }, transpilePackages: ["tailrace"], experimental: { cpus: 1 } };
   fs.writeFileSync(path.join(folder, "next.config.mjs"), `export default ${JSON.stringify(config)};`);
   fs.writeFileSync(path.join(folder, "package.json"), "{}");
   const env = { PATH: process.env["PATH"], HOME: folder, CI: "1", NEXT_TELEMETRY_DISABLED: "1", ...variables };
-  const program = downloads.next.path("node_modules/next/dist/bin/next");
+  const program = nextJs.path("node_modules/next/dist/bin/next");
   const build = new ServerProcess(["node", program, "build", folder], { env });
   assert.equal(await build.ended, 0, build.output());
   const next = new ServerProcess(["node", program, "start", folder, "--hostname", "127.0.0.1", "--port", "0"], { env });

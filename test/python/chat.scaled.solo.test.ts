@@ -1,4 +1,5 @@
 /** examples/fastapi-chat on three nodes: the unchanged page in a browser, and chats that both languages continue. */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -12,6 +13,7 @@ import { startExample } from "../examples/support/applications.ts";
 import { startOnPostgres } from "../examples/support/chat-hosts.ts";
 import { ChatPage, isCount } from "../examples/support/chat-page.ts";
 import { root } from "../support/doc-pages.ts";
+import { longTest, variantsOf } from "../support/long.ts";
 import { ServerProcess } from "../support/node-process.ts";
 import { needsPostgres, startPostgres } from "../support/postgres.ts";
 import { needs } from "../support/skip.ts";
@@ -86,7 +88,7 @@ describe("the FastAPI example", needs(downloads.python), () => {
       await first.untilGrown();
     });
 
-    test("it continues after its leader is killed", { timeout }, async () => {
+    longTest("it continues after its leader is killed", { timeout }, async () => {
       process.kill(await leaderOfAnswer(), "SIGKILL");
       await first.untilGrown();
     });
@@ -149,7 +151,7 @@ describe("the FastAPI example", needs(downloads.python), () => {
     });
   });
 
-  for (const hasStore of [false, true]) {
+  for (const hasStore of variantsOf([true, false])) {
     test(`TypeScript and Python continue each other's chat in ${hasStore ? "Postgres" : "the cluster"}`, {
       timeout,
       ...(hasStore && needsPostgres),

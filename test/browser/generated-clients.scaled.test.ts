@@ -1,4 +1,5 @@
 /** The guide's programs for connect-go and connect-web, built by its commands, while responses are lost and their node is killed. */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as http from "node:http";
@@ -8,6 +9,7 @@ import { connect, text } from "../../src/client/index.ts";
 import { goVariables, needsGo } from "../examples/support/go-program.ts";
 import { read, root } from "../support/doc-pages.ts";
 import { listen } from "../support/faulty-link.ts";
+import { longTest } from "../support/long.ts";
 import { PageShell } from "../support/page-shell.ts";
 import { RestartedNode } from "../support/restarted-node.ts";
 import { until } from "../support/until.ts";
@@ -17,7 +19,7 @@ import { ifChromium, startPages } from "./support/pages.ts";
 const page = "guide/grpc.md";
 const timeout = 300_000;
 
-test("the program in Go appends once and reads without a gap", { timeout, ...needsGo }, async (t) => {
+longTest("the program in Go appends once and reads without a gap", { timeout, ...needsGo }, async (t) => {
   const { shell, assertOnce } = await prepare(t);
   Object.assign(shell.env, goVariables, { GOPROXY: `file://${goVariables.GOMODCACHE}/cache/download`, GOSUMDB: "off" });
   for (const command of ["go mod init", "go get -tool", "go get connect", "buf generate"]) shell.run(page, command);

@@ -1,9 +1,8 @@
 import { after } from "node:test";
 import { separateHosts } from "../cluster/support/hosts.ts";
-import { downloads } from "../tools/downloads.ts";
+import { javaExample as download } from "../tools/downloads.ts";
 import { testExample } from "./support/example.ts";
 
-const download = downloads.javaExample;
 // These programs end before the JVM's optimizing compiler pays off.
 const quickStart = "-XX:TieredStopAtLevel=1";
 

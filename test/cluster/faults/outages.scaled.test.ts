@@ -74,7 +74,7 @@ test("the grace ends: a node that is killed every second or two still deletes wh
   });
 });
 
-longTest("a stream doesn't age while its only node, or the cluster's majority, is down", { timeout }, async () => {
+test("a stream doesn't age while its only node, or the cluster's majority, is down", { timeout }, async () => {
   await withCluster({ nodes: 3, args }, async (cluster) => {
     const [node, holder] = [cluster.node("a"), cluster.node("c")];
     const ageS = 20n;

@@ -16,6 +16,7 @@ const quietHeartbeats = 3;
 
 /** Begins the election for a log that this process has just created, in term 1. */
 export function beginFirstElection(g: Group, votes: FirstVotes, context: StepContext): void {
+  g.createdAtMs = context.nowMs;
   const [first] = g.log.voters;
   if (first === undefined) return;
   // rule first-voter-by-full-name: a new replica on the first voter's node could win term 1 again, with an empty log

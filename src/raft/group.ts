@@ -300,6 +300,8 @@ export interface Group {
   leaderlessSinceMs: number | undefined;
   /** Whether the replica has had such word since it was opened, and since it last stepped down for lack of a majority. */
   wasLed: boolean;
+  /** When the first election began. -Infinity unless this process has created the log for a new group. */
+  createdAtMs: number;
   /** Until this time, something waits for a leader. */
   neededUntilMs: number;
 }
@@ -356,6 +358,7 @@ export function openGroup(
     activeAtMs: 0,
     leaderlessSinceMs: undefined,
     wasLed: false,
+    createdAtMs: Number.NEGATIVE_INFINITY,
     neededUntilMs: 0,
   };
 }

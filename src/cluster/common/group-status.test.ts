@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { group, ReplicaNode, until } from "../../../test/support/replica-node.ts";
+import { beginFirstElection } from "../../raft/first-election.ts";
 import { isCampaigning } from "../../raft/group.ts";
 import { lacksLeader, restingReplica } from "./group-status.ts";
 
@@ -18,5 +19,7 @@ test("a group that wakes counts as leaderless only if its election takes long", 
 
 test("a new group counts as leaderless only if its first election takes long", async () => {
   const node = await ReplicaNode.make(() => ({}));
+  assert.equal(lacksLeader(node.core, 0), true, "an empty log may also stand in for a lost one");
+  beginFirstElection(node.core, "asked", node.driver.core);
   assert.deepEqual([lacksLeader(node.core, 4_000), lacksLeader(node.core, 6_000)], [false, true]);
 });

@@ -53,8 +53,7 @@ export function isLed(g: Group): boolean {
 
 /** Whether the lack of a leader is worth a report. A busy cluster always has some streams in their first election. */
 export function lacksLeader(g: Group, nowMs: number): boolean {
-  const isNew = !g.wasLed && g.log.end === 1 && nowMs < (g.leaderlessSinceMs ?? nowMs) + firstElectionMs;
-  return !isLed(g) && !isNew;
+  return !isLed(g) && (g.wasLed || nowMs >= g.createdAtMs + firstElectionMs);
 }
 
 /** Whether the leader has only just left, as it does in many groups when leaders move back after a node's restart. */

@@ -1,4 +1,4 @@
-/** Workers of a pattern on three nodes, while workers and nodes fail. */
+/** Workers of a pattern on three nodes, while workers and nodes fail. In `test:long`, they take the whole machine. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";

@@ -33,30 +33,28 @@ import namesWorkload from "../../src/sim/node/workloads/names.ts";
 import { World } from "../../src/sim/node/world.ts";
 import { ArchiveService } from "../../src/wire/gen/tailrace/v1/archive_pb.ts";
 import { Consistency } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
-import { isLong } from "../support/long.ts";
+import { longTest } from "../support/long.ts";
 
 /** So large that each record goes to a segment. */
 const large = { paddingMin: 20_000, paddingMax: 20_000 };
 
-function directed(
-  name: string,
-  { options, ...shape }: Partial<Shape> & { options?: Partial<NodeOptions> },
-  steps: (stage: Stage) => Promise<void>,
-): void {
-  test(name, { timeout: 300_000 }, async () => {
-    const world = new World(1);
-    const whole = { voters: 1, observers: 0, spares: 0, isStandalone: false, ...shape };
-    await simulate(world, async () => {
-      const stage = await openStage(world, { shape: whole, hasFewReplicas: false, provoked: [] }, options);
-      await steps(stage);
-      await stage.finish();
-    });
-    assert.ifError(world.failure);
-  });
+type Setup = Partial<Shape> & { options?: Partial<NodeOptions> };
+const timeout = 300_000;
+
+function directed(name: string, setup: Setup, steps: (stage: Stage) => Promise<void>): void {
+  test(name, { timeout }, () => runDirected(setup, steps));
 }
 
-/** For runs with hundreds of streams. */
-const longDirected: typeof directed = isLong ? directed : () => {};
+async function runDirected({ options, ...shape }: Setup, steps: (stage: Stage) => Promise<void>): Promise<void> {
+  const world = new World(1);
+  const whole = { voters: 1, observers: 0, spares: 0, isStandalone: false, ...shape };
+  await simulate(world, async () => {
+    const stage = await openStage(world, { shape: whole, hasFewReplicas: false, provoked: [] }, options);
+    await steps(stage);
+    await stage.finish();
+  });
+  assert.ifError(world.failure);
+}
 
 /** Stops a node, and flips a bit at a share of a stream's first segment. */
 async function corrupt({ operator, scene }: Stage, machine: Machine, name: string, share: number): Promise<void> {
@@ -1331,42 +1329,46 @@ directed(
   );
 }
 
-longDirected(
-  "a node that is restarted during its replacement serves before it has created all its logs",
-  {
-    voters: 3,
-    options: {
-      thresholds: { logsAtOnceMax: 1, fewStreamsMax: 2, formerStreamsMax: 2, metaSegmentBytes: 1_024 },
-      log: { journalFileBytes: 1 << 20 },
-      limits: { streamCreationsMaxPerS: 1_000 },
+longTest("a node that is restarted during its replacement serves before it has created all its logs", { timeout }, () =>
+  runDirected(
+    {
+      voters: 3,
+      options: {
+        thresholds: { logsAtOnceMax: 1, fewStreamsMax: 2, formerStreamsMax: 2, metaSegmentBytes: 1_024 },
+        log: { journalFileBytes: 1 << 20 },
+        limits: { streamCreationsMaxPerS: 1_000 },
+      },
     },
-  },
-  async ({ app, scene: { cluster, world } }) => {
-    const { streams } = app.client.services;
-    await Promise.all(Array.from({ length: 500 }, (_, at) => streams.createStream({ name: `s${at}` })));
-    // A start knows the streams without a leader only once the catalogue has a checkpoint.
-    await world.sleep(5_000);
-    const machine = cluster.machineOf("c");
-    const untilServing = async () => {
-      while (!machine.server?.node) await world.sleep(1);
-    };
-    await machine.switchOff();
-    machine.insertDisk();
-    machine.switchOn();
-    await untilServing();
-    machine.disk.slowness = 50;
-    await world.sleep(6_000);
-    await machine.switchOff();
-    machine.disk.slowness = 1;
-    const before = (await copiesOn(machine)).size;
+    async ({ app, scene: { cluster, world } }) => {
+      const { streams } = app.client.services;
+      await Promise.all(Array.from({ length: 500 }, (_, at) => streams.createStream({ name: `s${at}` })));
+      // A start knows the streams without a leader only once the catalogue has a checkpoint.
+      await world.sleep(5_000);
+      const machine = cluster.machineOf("c");
+      const untilServing = async () => {
+        while (!machine.server?.node) await world.sleep(1);
+      };
+      await machine.switchOff();
+      machine.insertDisk();
+      machine.switchOn();
+      await untilServing();
+      machine.disk.slowness = 50;
+      await world.sleep(6_000);
+      await machine.switchOff();
+      machine.disk.slowness = 1;
+      const before = (await copiesOn(machine)).size;
 
-    machine.switchOn();
-    // So the catalogue becomes current while the start still looks through it.
-    const { process } = present(machine.server, "the node is starting");
-    process.cpu = new SlowCpu(world.timeline, 20);
-    await untilServing();
-    const created = (await copiesOn(machine)).size - before;
-    assert.ok(before < 100 && created > 1 && created < 100, `it had ${before} logs, and its start created ${created}`);
-    machine.kill();
-  },
+      machine.switchOn();
+      // So the catalogue becomes current while the start still looks through it.
+      const { process } = present(machine.server, "the node is starting");
+      process.cpu = new SlowCpu(world.timeline, 20);
+      await untilServing();
+      const created = (await copiesOn(machine)).size - before;
+      assert.ok(
+        before < 100 && created > 1 && created < 100,
+        `it had ${before} logs, and its start created ${created}`,
+      );
+      machine.kill();
+    },
+  ),
 );

@@ -3,7 +3,10 @@ import assert from "node:assert/strict";
 import { createServer } from "node:http2";
 import { buffer } from "node:stream/consumers";
 import { test } from "node:test";
-import { type DescMethodUnary, fromBinary, type MessageShape, toBinary } from "@bufbuild/protobuf";
+import { type DescMethodUnary, fromBinary, type Message, type MessageShape, toBinary } from "@bufbuild/protobuf";
+import { Semaphore } from "../../src/base/semaphore.ts";
+import { Side } from "../../src/cli/copy/side.ts";
+import { StreamCopy } from "../../src/cli/copy/stream-copy.ts";
 import { AccessService } from "../../src/wire/gen/tailrace/v1/access_pb.ts";
 import { LogService } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { StreamService, StreamState } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
@@ -227,6 +230,43 @@ test("the progress names no rest before the source is listed whole", options, as
   const line = /^tailrace: copied 1 record \(\d+ B\): 1 of 1 stream up to date, and more are being listed$/m;
   await until(() => line.test(stderr()), stderr).finally(shown.resolve);
   assert.match((await ended).stdout.toString(), /^copied 2 records .*: 2 streams complete/);
+});
+
+test("a follower keeps no part of a response for a stream", options, async () => {
+  const responses: unknown[] = [];
+  class RecordingSide extends Side {
+    override call: Side["call"] = async (request) => {
+      const response = await super.call(request);
+      responses.push(response);
+      return response;
+    };
+    [Symbol.dispose] = () => this.close();
+  }
+  const overwrite = (value: unknown): void => {
+    if (value instanceof Uint8Array) value.fill(0);
+    else if (value instanceof Object) Object.values(value).forEach(overwrite);
+  };
+  using from = new RecordingSide("source", [source.url()], {});
+  using to = new RecordingSide("target", [target.url()], {});
+  const limits = { largeStreams: new Semaphore(1), copied: { records: 0, bytes: 0 }, differs: assert.fail };
+  const context = { source: from, target: to, follows: true, releases: false, ...limits };
+  await source.append("kept", "a");
+  await new StreamCopy(context, "kept").catchUp();
+  // After a restart, the fence comes from a response too.
+  const copy = new StreamCopy(context, "kept");
+  await source.append("kept", "b");
+  await copy.catchUp();
+
+  overwrite(responses.splice(0));
+  await source.append("kept", "c");
+  await copy.catchUp();
+
+  // With an overwritten fence, the copy would have to examine the target again.
+  assert.deepEqual(
+    responses.map((response) => (response as Message).$typeName),
+    ["GetStream", "Read", "Append"].map((name) => `tailrace.v1.${name}Response`),
+  );
+  assert.equal(copy.end, 3n);
 });
 
 longTest("a follower doesn't count an unavailable stream as up to date", options, async () => {

@@ -231,6 +231,22 @@ const cases: readonly Case[] = [
     ],
   },
   {
+    name: "a stream without a majority is named before those in an election, and only it gets the cause",
+    nodes: { c: dead(5) },
+    cluster: {
+      leaderless: 2n,
+      leaderlessStreams: [
+        { name: "s1", voters: ["a", "b", "c"] },
+        { name: "s2", voters: ["c"] },
+      ],
+    },
+    expected: [
+      "problem: 2 streams have no leader and can't be appended to: s2, s1. A majority of the copies of s2 needs nodes that " +
+        `are down: c | Start these nodes with their data. ${orRecover("c")}`,
+      "warning: Voter c is down: dead for 5.0 s | Start it again, and keep its data: streams depend on it",
+    ],
+  },
+  {
     name: "while a voter is down, an earlier disk is mentioned, but not given up",
     nodes: { c: dead(5) },
     cluster: {

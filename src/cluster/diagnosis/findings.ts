@@ -260,12 +260,13 @@ function leaderless(overview: Overview): Finding[] {
   );
   if (streams.length === 0) return [];
   const count = all - BigInt(leaderlessStreams.length - streams.length);
-  const names = listed(
-    streams.map(({ name }) => name),
-    Number(count),
-  );
+  // The others may only be in an election, and must not hide these.
+  const stuck = streams.filter((stream) => blocked.includes(stream)).map(({ name }) => name);
+  const names = listed([...new Set([...stuck, ...streams.map(({ name }) => name)])], Number(count));
   const [has, their] = count === 1n ? ["has", "its"] : ["have", "their"];
   const what = `${counted(count, "stream")} ${has} no leader and can't be appended to: ${names}`;
+  const copies =
+    stuck.length > 0 && stuck.length < streams.length ? `the copies of ${listed(stuck)}` : `${their} copies`;
   const holders = new Set(blocked.flatMap(({ voters, placement }) => [...voters, ...placement]));
   const down = [...holders].filter((id) => id !== "" && !isRunning(overview, id)).sort();
   // While a voter is down, the command names no running node: the voter may know that earlier disks no longer matter.
@@ -286,7 +287,7 @@ function leaderless(overview: Overview): Finding[] {
     },
     {
       nodes: down,
-      why: `A majority of ${their} copies needs nodes that are down:`,
+      why: `A majority of ${copies} needs nodes that are down:`,
       todo:
         removed.length + replaced.length > 0
           ? `Start ${listed(down)} with the same data`
@@ -294,7 +295,7 @@ function leaderless(overview: Overview): Finding[] {
     },
     {
       nodes: replaced,
-      why: `A majority of ${their} copies needs earlier disks of`,
+      why: `A majority of ${copies} needs earlier disks of`,
       todo: `If ${listed(replaced)} just joined, check again in a minute. Otherwise, go back to those disks, and keep the current ones too. A repaired journal counts as a lost disk`,
     },
   ].filter(({ nodes }) => nodes.length > 0);

@@ -215,13 +215,43 @@ describe("assemble()", () => {
 
   test("if the list of leaderless streams is truncated, the reported count is used", () => {
     const names = Array.from({ length: 1000 }, (_, at) => ({ name: `s${at}` }));
-    const { cluster } = assemble([answer({ leaderless: 5000n, leaderlessStreams: names }, { id: "a" })], []);
+    const { cluster } = assemble(
+      [answer({ streams: 9000n, leaderless: 5000n, leaderlessStreams: names }, { id: "a" })],
+      [],
+    );
     assert.equal(cluster.leaderless, 5000n);
   });
 
   test("a truncated list counts whatever its length, without the streams that a node claims to lead", () => {
-    const reported = { leaderless: 5000n, leaderlessStreams: [{ name: "x" }, { name: "y" }] };
+    const reported = { streams: 9000n, leaderless: 5000n, leaderlessStreams: [{ name: "x" }, { name: "y" }] };
     const answers = [answer(reported, { id: "a" }), answer({}, { id: "b", isSelf: true, leadsStreams: ["y"] })];
     assert.equal(assemble(answers, []).cluster.leaderless, 4999n);
+  });
+
+  describe("if a node leads more streams than it can name", () => {
+    const shared = { name: "shared", voters: ["a", "b", "c"], replacedVoters: ["c"], placement: ["a", "b", "c"] };
+    const lost = { name: "lost", voters: ["c"], replacedVoters: ["c"], placement: ["c"] };
+    const busy = (cluster: Init["cluster"]) =>
+      answer({ streams: 2500n, ...cluster }, { id: "a", isSelf: true, leads: 2400n, leadsStreams: ["other"] });
+    const reportBy = (...leaderlessStreams: (typeof shared)[]) =>
+      answer({ streams: 2500n, leaderless: 1500n, leaderlessStreams }, { id: "c", isSelf: true });
+    const namesOf = (...responses: StatusResponse[]) =>
+      assemble(responses, []).cluster.leaderlessStreams.map(({ name }) => name);
+
+    test("a stream in which it votes has a leader, unless it reports that stream too", () => {
+      assert.deepEqual(namesOf(reportBy(shared, lost), busy({})), ["lost"]);
+      assert.deepEqual(namesOf(reportBy(shared), busy({ leaderless: 1n, leaderlessStreams: [shared] })), ["shared"]);
+    });
+
+    test("its silence proves nothing about streams that it may not know, hold or name", () => {
+      assert.deepEqual(namesOf(reportBy(shared), busy({ streamsUnknown: true })), ["shared"]);
+      assert.deepEqual(namesOf(reportBy(shared), busy({ leaderless: 1n })), ["shared"]);
+      assert.deepEqual(namesOf(reportBy({ ...shared, placement: ["b", "c"] }), busy({})), ["shared"]);
+      assert.deepEqual(namesOf(reportBy({ ...shared, replacedVoters: ["a"] }), busy({})), ["shared"]);
+    });
+
+    test("only the streams that no node leads can lack a leader", () => {
+      assert.equal(assemble([reportBy(lost), busy({})], []).cluster.leaderless, 100n);
+    });
   });
 });

@@ -106,17 +106,21 @@ function clusterOf(responses: readonly StatusResponse[], own: ReadonlyMap<string
   const ranked = clusters.toSorted((a, b) => rank(b) - rank(a));
   const [newest = create(ClusterSchema)] = ranked;
   const { streams, systemStreams, streamsUnknown } = ranked.find((cluster) => !cluster.streamsUnknown) ?? newest;
-  const led = new Set([...own.values()].flatMap(({ leadsStreams }) => leadsStreams));
+  const isLed = ledStreams(responses);
   const leaderless = new Map<string, LeaderlessStream>();
   for (const stream of clusters.flatMap(({ leaderlessStreams }) => leaderlessStreams)) {
     const { name } = stream;
-    if (led.has(name) || (name === metaName && newest.leader !== "")) continue;
+    if (isLed(stream) || (name === metaName && newest.leader !== "")) continue;
     leaderless.set(name, newerReport(stream, leaderless.get(name) ?? stream));
   }
   // The nodes' lists may be truncated. Their unnamed streams overlap, so the largest count is the best estimate.
   const counts = clusters.map(({ leaderless: count, leaderlessStreams: named }) => {
     return Number(count) - named.filter(({ name }) => !leaderless.has(name)).length;
   });
+  const unclaimed = [...own.values()].reduce((rest, { leads }) => rest - leads, streams + systemStreams);
+  const leaderlessMax = streamsUnknown
+    ? Number.POSITIVE_INFINITY
+    : Number(unclaimed) + Number(leaderless.has(metaName));
   const downgrade = combinedDowngrade(clusters.flatMap((cluster) => cluster.downgrade ?? []));
   return {
     ...newest,
@@ -129,7 +133,28 @@ function clusterOf(responses: readonly StatusResponse[], own: ReadonlyMap<string
     underReplicated: clusters.reduce((sum, { underReplicated }) => sum + underReplicated, 0n),
     underReplicatedStreams: [...new Set(clusters.flatMap((cluster) => cluster.underReplicatedStreams))].sort(),
     leaderlessStreams: [...leaderless.values()],
-    leaderless: BigInt(Math.max(leaderless.size, ...counts)),
+    leaderless: BigInt(Math.max(leaderless.size, Math.min(Math.max(0, ...counts), leaderlessMax))),
+  };
+}
+
+/**
+ * Tells whether a node claims a leader for a stream that another node reports without one. A node that leads too many
+ * streams to name them makes that claim for each stream in which it votes, unless it reports the stream too.
+ */
+function ledStreams(responses: readonly StatusResponse[]): (stream: LeaderlessStream) => boolean {
+  const named = new Set<string>();
+  const reportedByBusyNode = new Map<string, ReadonlySet<string>>();
+  for (const { cluster, servers } of responses) {
+    const self = servers.find(({ isSelf }) => isSelf);
+    if (self === undefined) continue;
+    for (const name of self.leadsStreams) named.add(name);
+    const reportsAll = cluster && !cluster.streamsUnknown && cluster.leaderless <= cluster.leaderlessStreams.length;
+    if (reportsAll && self.leads > self.leadsStreams.length)
+      reportedByBusyNode.set(self.id, new Set(cluster.leaderlessStreams.map(({ name }) => name)));
+  }
+  return ({ name, voters, replacedVoters, placement }) => {
+    const intact = voters.filter((id) => placement.includes(id) && !replacedVoters.includes(id));
+    return named.has(name) || intact.some((id) => reportedByBusyNode.get(id)?.has(name) === false);
   };
 }
 

@@ -875,6 +875,48 @@ directed("the status doesn't report a stream in its first election", { voters: 3
   for (const machine of cluster.members) machine.disk.slowness = 1;
 });
 
+directed("the status finds nothing wrong while a far voter learns of a new stream", { voters: 3 }, async (stage) => {
+  const { world, cluster } = stage.scene;
+  await stage.app.client.services.cluster.transferLeadership({ what: { case: "stream", value: "_meta" }, to: "a" });
+  const slow = { delayMs: 200, bytesPerMs: 1_000 };
+  const heal = cluster.network.add({ affects: between([cluster.machineOf("c")]), slow });
+  await world.sleep(20_000);
+  const { url } = cluster.machineOf("a");
+  const appended = cluster.through(url, (client) => client.stream("s", { codec: text }).append("x"));
+  // One status takes longer than the voter lags, so they overlap.
+  const polls: Promise<readonly Finding[]>[] = [];
+  for (; polls.length < 40; await world.sleep(25)) polls.push(findingsNow(stage.operator));
+  assert.deepEqual((await Promise.all(polls)).flat(), []);
+  await appended;
+  heal();
+});
+
+directed("the status reports no stream that a new disk has yet to copy", { voters: 3 }, async ({ app, scene }) => {
+  const { world, cluster } = scene;
+  await Promise.all(
+    Array.from({ length: 20 }, (_, at) => app.client.services.streams.createStream({ name: `s${at}` })),
+  );
+  const machine = cluster.machineOf("c");
+  await machine.switchOff();
+  await world.sleep(15_000);
+  machine.insertDisk();
+  const heal = cluster.network.add({ affects: between([machine]), slow: { delayMs: 100, bytesPerMs: 1_000 } });
+  machine.switchOn();
+  // The other nodes lead more streams than they may name.
+  const ask = ({ url }: Machine) =>
+    cluster.through(url, ({ services }) => services.cluster.getServers({ namesMax: 3 }));
+  while (!machine.server?.node) await world.sleep(1);
+  let reportedMax = 0;
+  for (const endMs = world.nowMs + 3_000; world.nowMs < endMs; await world.sleep(20)) {
+    const responses = await Promise.all(cluster.running.map(ask));
+    reportedMax = Math.max(reportedMax, ...responses.map(({ cluster }) => Number(cluster?.leaderless)));
+    const { leaderless, leaderlessStreams } = assemble(responses, []).cluster;
+    assert.deepEqual([leaderless, leaderlessStreams], [0n, []]);
+  }
+  assert.ok(reportedMax > 3, `the new disk lacked a leader in ${reportedMax} streams`);
+  heal();
+});
+
 directed("the status names a stream whose only replica is on a dead node", { voters: 3 }, async (stage) => {
   const { app, operator, scene } = stage;
   app.feed("s", { count: 1, replicationFactor: 1 });

@@ -53,7 +53,12 @@ export function isLed(g: Group): boolean {
 
 /** Whether the lack of a leader is worth a report. A busy cluster always has some streams in their first election. */
 export function lacksLeader(g: Group, nowMs: number): boolean {
-  return !isLed(g) && (g.wasLed || nowMs >= g.createdAtMs + firstElectionMs);
+  return !isLed(g) && (g.wasLed || !isNew(g, nowMs));
+}
+
+/** Whether the group's other voters may still be creating their logs, or electing the first leader. */
+export function isNew({ createdAtMs }: Group, nowMs: number): boolean {
+  return nowMs < createdAtMs + firstElectionMs;
 }
 
 /** Whether the leader has only just left, as it does in many groups when leaders move back after a node's restart. */

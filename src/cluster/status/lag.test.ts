@@ -21,6 +21,16 @@ test("a voter that does not follow is reported in preference to a copy that hasn
   assert.deepEqual(lags.get("b"), { stream: "orders", reason: "not_following", streams: 2 });
 });
 
+test("a voter that has yet to fetch a new stream is catching up, and lacks all of it", async () => {
+  const lagAfter = async (ageMs: number) => {
+    const stream = led("orders", ["a", "b"]);
+    stream.group.createdAtMs = clock.monotonicMs() - ageMs;
+    return (await lagsOf([stream], clock)).get("b");
+  };
+  assert.deepEqual(await lagAfter(100), { stream: "orders", reason: "catching_up", streams: 1, batches: 5 });
+  assert.deepEqual(await lagAfter(6_000), { stream: "orders", reason: "not_following", streams: 1 });
+});
+
 test("a follower with a full window is slow only if its lag has grown over some seconds", async () => {
   const reasonAfter = async (fetchedMs: number, initialLag: number) => {
     const stream = led("orders", ["a", "b"]);

@@ -7,7 +7,7 @@ import type { GroupLog } from "../../log/state/types.ts";
 import type { Group } from "../../raft/group.ts";
 import { type NodeId, nodeOf } from "../../raft/types.ts";
 import type { ServerLag } from "../../routing/cluster-view.ts";
-import { behind, type FollowerStatus, followersOf, isLed, observersOf } from "../common/group-status.ts";
+import { behind, type FollowerStatus, followersOf, isLed, isNew, observersOf } from "../common/group-status.ts";
 
 /** A local group that other nodes fetch, or should fetch, from this node. */
 export interface LedGroup {
@@ -35,12 +35,12 @@ const slowAfterMs = 5_000;
 /** Returns the lag of each node that is behind. */
 export async function lagsOf(groups: Iterable<LedGroup>, clock: Now): Promise<ReadonlyMap<NodeId, ServerLag>> {
   const worst = new Map<NodeId, Worst>();
-  for (const led of groups) recordLags(led, worst);
+  for (const led of groups) recordLags(led, worst, clock.monotonicMs());
   const lags = [...worst].map(async ([node, found]) => [node, await lagOf(found, clock)] as const);
   return new Map(await Promise.all(lags));
 }
 
-function recordLags(led: LedGroup, worst: Map<NodeId, Worst>): void {
+function recordLags(led: LedGroup, worst: Map<NodeId, Worst>, nowMs: number): void {
   const { group, placement } = led;
   const byNode = new Map<NodeId, FollowerStatus | undefined>();
   const leads = group.role.kind === "leader";
@@ -51,7 +51,8 @@ function recordLags(led: LedGroup, worst: Map<NodeId, Worst>): void {
   }
   byNode.delete(nodeOf(group.self));
   for (const [node, follower] of byNode) {
-    const batches = follower && behind(follower, group.log.commit);
+    const { commit } = group.log;
+    const batches = follower && (behind(follower, commit) ?? (isNew(group, nowMs) ? commit : undefined));
     if (batches === 0) continue;
     const known = worst.get(node);
     const streams = (known?.streams ?? 0) + 1;
@@ -68,8 +69,8 @@ function rankOf(follower: FollowerStatus | undefined, batches: number | undefine
   return follower === undefined ? -1 : (batches ?? 0);
 }
 
-function reasonOf({ follower, batches = 0 }: Worst, nowMs: number): ServerLag["reason"] {
-  if (follower === undefined) return "catching_up";
+function reasonOf({ led, follower, batches = 0 }: Worst, nowMs: number): ServerLag["reason"] {
+  if (follower === undefined || isNew(led.group, nowMs)) return "catching_up";
   if (follower.fetch === undefined) return "not_following";
   const { inFlight, inFlightBytes, credit, acceptedAtMs, initialLag } = follower.fetch;
   // A full window alone proves nothing: any follower that copies a backlog fills it, however fast that follower is.

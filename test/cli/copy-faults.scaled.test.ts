@@ -269,13 +269,40 @@ test("a follower keeps no part of a response for a stream", options, async () =>
   assert.equal(copy.end, 3n);
 });
 
+test("the progress names no rest while the end of a stream is unknown", options, async () => {
+  await source.append("unknown/a", "a");
+  const shown = Promise.withResolvers<void>();
+  using partial = await relayTo(source.url(), StreamService.method.listStreams, ({ streams: [lost] }) => {
+    if (lost) Object.assign(lost, { state: StreamState.UNAVAILABLE, highWatermark: 0n });
+  });
+  using slow = await relayTo(target.url(), LogService.method.append, () => shown.promise);
+  const { stderr, ended } = startCli(slow.url, ["copy", "unknown/*", "--from", partial.url]);
+  const line = /^tailrace: copied 0 records \(0 B\): 0 of 1 stream up to date, 1 unavailable at the source$/m;
+  await until(() => line.test(stderr()), stderr).finally(shown.resolve);
+  assert.match((await ended).stdout.toString(), /^copied 1 record .*: 1 stream complete/);
+});
+
+longTest("a follower says when it copies a stopped stream whose copy was deleted", options, async () => {
+  await target.append("taken/a", "own");
+  // With an idle lifetime, only the list of the target leads to another try.
+  await source.client().streams.createStream({ name: "taken/a", settings: { idleTtlS: 3_600n } });
+  await source.append("taken/a", "a", "b");
+  using relay = await relayTo(target.url(), StreamService.method.listStreams, () => {});
+  using follower = follow("taken/*", { to: relay.url });
+  await follower.untilPrints(/cannot copy "taken\/a"/);
+  await until(() => relay.paths.filter((path) => path.endsWith("/ListStreams")).length > 1);
+  await target.client().streams.deleteStream({ name: "taken/a" });
+  await follower.untilEnd("taken/a", 2n);
+  await follower.untilPrints(/copying "taken\/a" again/);
+});
+
 longTest("a follower doesn't count an unavailable stream as up to date", options, async () => {
   for (const name of ["some/lost", "some/served"]) await source.append(name, "a");
   using partial = await relayTo(source.url(), StreamService.method.listStreams, ({ streams: [lost] }) => {
     if (lost) lost.state = StreamState.UNAVAILABLE;
   });
   using follower = follow("some/*", { from: partial.url });
-  await follower.untilPrints(/copied 1 record .* 1 of 2 streams up to date/);
+  await follower.untilPrints(/copied 1 record \(\d+ B\): 1 of 2 streams up to date, 1 unavailable at the source/);
 });
 
 longTest("a follower lists only one page ahead of the copy", options, async () => {

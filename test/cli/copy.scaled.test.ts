@@ -7,7 +7,7 @@ import { present } from "../../src/base/assert.ts";
 import { connect, type NodeClient } from "../../src/client/index.ts";
 import { CloseReason } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { backupScene, run, runOk } from "../support/backups.ts";
-import { startCli } from "../support/cli.ts";
+import { runCli, startCli } from "../support/cli.ts";
 import { isLong } from "../support/long.ts";
 import { startNode } from "../support/node-process.ts";
 import { PageShell } from "../support/page-shell.ts";
@@ -253,13 +253,17 @@ test("a stream stops instead of mixing histories or shifting offsets, and the ot
   for (const why of [
     /"stop\/replaced": the source was deleted and created again/,
     /"stop\/trimmed": the source has trimmed the records from offset 1 on/,
-    /"stop\/taken": the target has records, and is not a fenced copy\. Save any records/,
+    /"stop\/taken": the target has records, and is not a fenced copy\. If it was released .* keep it.* Save any records/,
     /"stop\/fenced": another writer has fenced the target/,
     /"stop\/shifted": the target begins at offset 0, the source at 2/,
   ])
     assert.match(stderr, why);
   assert.deepEqual(await Promise.all(names.map((name) => endOf(target.client(), name))), [1, 1, 2, 0, 0, 2, 3]);
   await assert.rejects(target.append("stop/fine", "d"), { reason: "FENCED" });
+  assert.match(
+    (await runCli(target.url(), ["append", "stop/fine"], utf8("d"))).stderr,
+    /is a copy, so append to its source/,
+  );
 });
 
 test("a released copy counts as complete only while it has all that its source has", options, async () => {

@@ -12,6 +12,7 @@ import { toPosition } from "../../wire/position.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { requestExitCode, requestMessage, sentences, whatFailed } from "../common/failure.ts";
 import { proxyLimitHint } from "../common/proxy-limit.ts";
+import { originInFence } from "../copy/fence.ts";
 import type { LineBatch } from "./line-batcher.ts";
 
 /** The throughput is not printed for smaller inputs: it would be meaningless. */
@@ -191,6 +192,8 @@ function hintOf({ conflict }: RequestError, stream: string): string | undefined 
     case "offsetTaken":
       return `See what was appended with "tailrace read ${stream}", then append only the missing lines with --expected-offset ${conflict.nextOffset} (and a new --producer, if you use one)`;
     case "fenced":
+      if (originInFence(conflict))
+        return `The stream is a copy, so append to its source. To switch over, see "tailrace copy --help"`;
       return conflict.fence.length === 0
         ? 'Leave out --fence, or set the token first with "tailrace streams fence"'
         : 'Stop if another writer owns the stream now. To take it over, set a token with "tailrace streams fence" and give it with --fence';

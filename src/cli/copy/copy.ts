@@ -102,10 +102,9 @@ interface Job {
   readonly copy: StreamCopy;
   /** The state of the source at the last try. */
   tried?: SourceState;
-  sourceEnd: bigint;
+  /** Undefined if the last list of the source could not describe the stream. A follower then waits. */
+  sourceEnd?: bigint | undefined;
   running?: Promise<void> | undefined;
-  /** The last list of the source could not describe the stream. A follower then waits. */
-  isUnavailable?: boolean;
   /** Whether the last list of the target had the stream. */
   hadTarget?: boolean;
   stopped?: { readonly message: string; readonly sinceMs: number; readonly retryAtMs: number } | undefined;
@@ -248,18 +247,20 @@ class Run {
     for (const job of idle) {
       const { name, targetId } = job.copy;
       if (job.running || this.#jobs.get(name) !== job) continue;
-      if (!names.has(name) && (targetId !== undefined || job.hadTarget)) this.#jobs.delete(name);
+      if (!names.has(name) && (targetId !== undefined || job.hadTarget)) {
+        if (job.stopped) notice(`copying "${name}" again`);
+        this.#jobs.delete(name);
+      }
       job.hadTarget = names.has(name);
     }
   }
 
   #startIfChanged(stream: Stream): void {
     const { name, highWatermark, state } = stream;
-    const job = this.#jobs.get(name) ?? { copy: new StreamCopy(this.#context, name), sourceEnd: 0n };
+    const job = this.#jobs.get(name) ?? { copy: new StreamCopy(this.#context, name) };
     this.#jobs.set(name, job);
-    job.isUnavailable = this.#context.follows && state === StreamState.UNAVAILABLE;
-    if (job.isUnavailable) return;
-    job.sourceEnd = highWatermark;
+    job.sourceEnd = state === StreamState.UNAVAILABLE ? undefined : highWatermark;
+    if (job.sourceEnd === undefined && this.#context.follows) return;
     if (job.running || !isDue(job, stream)) return;
     job.tried = stateOf(stream);
     job.running = this.#catchUp(job, isBrief(stream) ? new Uint8Array(stream.digest) : undefined)
@@ -277,6 +278,7 @@ class Run {
       const source = idle || (await this.#retries.run(() => copy.catchUp(latestDigest), { progress: () => copy.end }));
       // The replica that describes the stream may lag behind the one that has listed it.
       job.tried = stateOf(source);
+      job.sourceEnd ??= source.highWatermark;
       if (idle) return;
       if (job.stopped) notice(`copying "${copy.name}" again`);
       job.stopped = undefined;
@@ -302,13 +304,16 @@ class Run {
 
   #progress(): string {
     const jobs = [...this.#jobs.values()];
-    const behind = jobs.filter(({ running, isUnavailable, stopped }) => (running || isUnavailable) && !stopped);
-    const left = behind.reduce((sum, { copy, sourceEnd }) => sum + Math.max(Number(sourceEnd - copy.end), 0), 0);
+    const behind = jobs.filter(({ running, sourceEnd, stopped }) => (running || sourceEnd === undefined) && !stopped);
+    const unavailable = behind.filter(({ sourceEnd }) => sourceEnd === undefined).length;
+    const left = behind.reduce((sum, { copy, sourceEnd = 0n }) => sum + Math.max(Number(sourceEnd - copy.end), 0), 0);
     const { complete, failed } = this.#ended;
     const [total, stopped] = [jobs.length + complete + failed, failed + jobs.filter((job) => job.stopped).length];
     const streams = `${formatCount(total - behind.length - stopped)} of ${counted(total, "stream")} up to date`;
     const counts = `${streams}${stopped > 0 ? `, ${formatCount(stopped)} stopped` : ""}`;
     if (!this.#isListed) return `copied ${this.#amount()}: ${counts}, and more are being listed`;
+    if (unavailable > 0)
+      return `copied ${this.#amount()}: ${counts}, ${formatCount(unavailable)} unavailable at the source`;
     return `copied ${this.#amount()}, up to ${formatCount(left)} to go: ${counts}`;
   }
 }

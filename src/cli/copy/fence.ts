@@ -22,7 +22,7 @@ export function fenceOf({ stream, branchedMicros }: Origin): Uint8Array {
 }
 
 /** Undefined unless the stream has the fence of a copy. */
-export function originInFence({ fence }: Stream): Origin | undefined {
+export function originInFence({ fence }: Pick<Stream, "fence">): Origin | undefined {
   const [, stream, branched] = /^copy (\d+ \d+) (\d+)$/.exec(new TextDecoder().decode(fence)) ?? [];
   return stream === undefined ? undefined : { stream, branchedMicros: Number(branched) };
 }

@@ -41,7 +41,8 @@ export async function openTarget(context: CopyContext, source: Stream): Promise<
   if (target.fence.length > 0) checkOrigin(source, target);
   else if (target.highWatermark > target.logStart) {
     if (context.releases && (await hasAllOf(context, source, target))) return undefined;
-    throw new CommandError(`the target has records, and is not a fenced copy. ${deleteHint}.`);
+    const inUse = "If it was released and is in use, keep it, and stop copying it";
+    throw new CommandError(`the target has records, and is not a fenced copy. ${inUse}. Otherwise: ${deleteHint}.`);
   } else if (target.logStart !== source.logStart) {
     throw new CommandError(
       `the target begins at offset ${target.logStart}, the source at ${source.logStart}. ${deleteHint}.`,

@@ -253,7 +253,7 @@ test("a stream stops instead of mixing histories or shifting offsets, and the ot
   for (const why of [
     /"stop\/replaced": the source was deleted and created again/,
     /"stop\/trimmed": the source has trimmed the records from offset 1 on/,
-    /"stop\/taken": the target has records, and is not a fenced copy\. If it was released .* keep it.* Save any records/,
+    /"stop\/taken": the target has records, and is not a fenced copy\. If it was released .* keep it.* save any records/,
     /"stop\/fenced": another writer has fenced the target/,
     /"stop\/shifted": the target begins at offset 0, the source at 2/,
   ])

@@ -193,7 +193,7 @@ function hintOf({ conflict }: RequestError, stream: string): string | undefined 
       return `See what was appended with "tailrace read ${stream}", then append only the missing lines with --expected-offset ${conflict.nextOffset} (and a new --producer, if you use one)`;
     case "fenced":
       if (originInFence(conflict))
-        return `The stream is a copy, so append to its source. To switch over, see "tailrace copy --help"`;
+        return 'The stream is a copy, so append to its source. To switch over, finish the copy with "tailrace copy --release"';
       return conflict.fence.length === 0
         ? 'Leave out --fence, or set the token first with "tailrace streams fence"'
         : 'Stop if another writer owns the stream now. To take it over, set a token with "tailrace streams fence" and give it with --fence';

@@ -28,8 +28,9 @@ export interface CopyContext {
   differs(name: string, how: string): void;
 }
 
-export const deleteHint =
-  'Save any records that only the target has, with "tailrace streams fork". Then delete its stream, and copy it again';
+const deleteSteps =
+  'any records that only the target has, with "tailrace streams fork". Then delete its stream, and copy it again';
+export const deleteHint = `Save ${deleteSteps}`;
 const noBytes = new Uint8Array(0);
 /** The settings that delete or reject records. */
 const comparedSettings = ["retentionAgeS", "retentionBytes", "idleTtlS", "expiresAt", "contentType"] as const;
@@ -42,7 +43,9 @@ export async function openTarget(context: CopyContext, source: Stream): Promise<
   else if (target.highWatermark > target.logStart) {
     if (context.releases && (await hasAllOf(context, source, target))) return undefined;
     const inUse = "If it was released and is in use, keep it, and stop copying it";
-    throw new CommandError(`the target has records, and is not a fenced copy. ${inUse}. Otherwise: ${deleteHint}.`);
+    throw new CommandError(
+      `the target has records, and is not a fenced copy. ${inUse}. Otherwise, save ${deleteSteps}.`,
+    );
   } else if (target.logStart !== source.logStart) {
     throw new CommandError(
       `the target begins at offset ${target.logStart}, the source at ${source.logStart}. ${deleteHint}.`,

@@ -281,7 +281,7 @@ export const dormancy: Mutants = {
       broken: "a backup takes the end of one voter for that of all",
       rule: "backup-asks-all-voters",
       instead: "",
-      fails: `${idleLogs} > a voter that is down`,
+      fails: `${idleLogs} > a voter that is down, ahead`,
     },
     {
       broken: "a backup ignores the voters outside the placement",

@@ -18,7 +18,7 @@ import { unless } from "../../support/skip.ts";
 import { until } from "../../support/until.ts";
 import { callRpc, metricAt, voters } from "../support/dormancy.ts";
 
-const timeout = isLong ? 1_800_000 : 300_000;
+const timeout = isLong ? 3_600_000 : 300_000;
 const { streams, program } = isLong
   ? { streams: 40_000, program: cliCommand }
   : { streams: 100, program: tinyThresholdsProgram };

@@ -250,15 +250,15 @@ test("a follower keeps no part of a response for a stream", options, async () =>
   using to = new RecordingSide("target", [target.url()], {});
   const limits = { largeStreams: new Semaphore(1), copied: { records: 0, bytes: 0 }, differs: assert.fail };
   const context = { source: from, target: to, follows: true, releases: false, ...limits };
-  await source.append("kept", "a");
-  await new StreamCopy(context, "kept").catchUp();
+  await source.append("retained", "a");
+  await new StreamCopy(context, "retained").catchUp();
   // After a restart, the fence comes from a response too.
-  const copy = new StreamCopy(context, "kept");
-  await source.append("kept", "b");
+  const copy = new StreamCopy(context, "retained");
+  await source.append("retained", "b");
   await copy.catchUp();
 
   overwrite(responses.splice(0));
-  await source.append("kept", "c");
+  await source.append("retained", "c");
   await copy.catchUp();
 
   // With an overwritten fence, the copy would have to examine the target again.

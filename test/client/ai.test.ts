@@ -306,26 +306,34 @@ test("a continuation can be retried after a failed request has left its answer c
   assert.deepEqual(stateOf(tab), ["ready", "ab"]);
 });
 
-test("a tab holds only three responses open, and the other answers continue", async () => {
-  const { begin, page, prefix, route } = application();
-  let open = 0;
-  const counting: typeof fetch = async (_, init) => {
-    const reader = (await route(init)).body.getReader();
-    const { value } = await reader.read();
-    await reader.cancel();
-    open++;
-    return new Response(new ReadableStream({ start: (body) => body.enqueue(value), cancel: () => void open-- }));
-  };
-  const transport = new TailraceChatTransport({ tailrace: page, prefix, fetch: counting });
-  const chats = Array.from({ length: 6 }, () => new Chat({ transport }));
-  const asked = chats.map((chat) => chat.sendMessage({ text: "q" }));
-  const models = [];
-  for (const _ of chats) models.push(await begin("a"));
-  await until(() => chats.every(({ status }) => status === "streaming") && open === 3);
-  for (const model of models) model.close();
-  await Promise.all(asked);
-  assert.deepEqual(chats.map(stateOf), Array(6).fill(["ready", "q", "a"]));
-});
+for (const when of ["prompt", "late"]) {
+  test(`a tab holds only three ${when} responses open, and the other answers continue`, async () => {
+    const { begin, page, prefix, route } = application();
+    let [arrived, open] = [0, 0];
+    const areStreaming = () => chats.every(({ status }) => status === "streaming");
+    const counting: typeof fetch = async (_, init) => {
+      // If a response is late, the tab may also ask for the chat's history.
+      if (!new Headers(init?.headers).has(answerIdHeader)) return await route(init);
+      const reader = (await route(init)).body.getReader();
+      const { value } = await reader.read();
+      await reader.cancel();
+      // The tab then finds each turn in the log, and gives up three requests before their responses arrive.
+      if (when === "late") await until(areStreaming);
+      arrived++;
+      open++;
+      return new Response(new ReadableStream({ start: (body) => body.enqueue(value), cancel: () => void open-- }));
+    };
+    const transport = new TailraceChatTransport({ tailrace: page, prefix, fetch: counting });
+    const chats = Array.from({ length: 6 }, () => new Chat({ transport }));
+    const asked = chats.map((chat) => chat.sendMessage({ text: "q" }));
+    const models = [];
+    for (const _ of chats) models.push(await begin("a"));
+    await until(() => areStreaming() && arrived === 6 && open === 3);
+    for (const model of models) model.close();
+    await Promise.all(asked);
+    assert.deepEqual(chats.map(stateOf), Array(6).fill(["ready", "q", "a"]));
+  });
+}
 
 test("a resume that overtakes its question still finds the stopped answer", async () => {
   const { begin, page, prefix, route } = application();

@@ -119,7 +119,9 @@ export class Route {
     );
     const reader = (response.body ?? new Blob().stream()).getReader();
     const cancel = () => reader.cancel().catch(() => {});
-    signal.addEventListener("abort", cancel);
+    // An application's `fetch` may ignore the signal.
+    if (signal.aborted) void cancel();
+    else signal.addEventListener("abort", cancel);
     const lines = linesOf(reader);
     const first = (await lines.next()).value ?? "";
     // An old backend begins with a comment.

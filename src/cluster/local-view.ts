@@ -4,6 +4,7 @@
  * @module
  */
 
+import { sameBytes } from "../base/bytes.ts";
 import { firstOf } from "../base/id-classes.ts";
 import { inSlices } from "../base/slices.ts";
 import type { EntryFacts } from "../catalogue/catalogue.ts";
@@ -13,6 +14,8 @@ import { isSystemName } from "../model/stream-name.ts";
 import type { DormantSweep } from "../placement/sweep.ts";
 import type { Group } from "../raft/group.ts";
 import { diskOf, type NodeId, nodeOf, type ReplicaId, replicaId } from "../raft/types.ts";
+import { firstVotersOf } from "../replica/checkpoints.ts";
+import { nameOf } from "../replica/core-batch.ts";
 import { type NextLeader, nextLeaders } from "../replica/next-leader.ts";
 import type { ClusterArchives } from "../routing/archive-view.ts";
 import type {
@@ -44,7 +47,7 @@ import {
   restingReplica,
 } from "./common/group-status.ts";
 import type { ReplicationWatch } from "./monitoring/replication-watch.ts";
-import type { Census, Counted } from "./status/census.ts";
+import { type Census, type Counted, isOnlyOn } from "./status/census.ts";
 import { type LedGroup, lagsOf, unstartedLag } from "./status/lag.ts";
 import { mismatchNotices } from "./status/mismatches.ts";
 import type { PeerHealthCache } from "./status/peer-health.ts";
@@ -275,13 +278,27 @@ export class LocalView extends ClusterAdmin implements ClusterView {
     const { folder, node, disk } = driver.options;
     const [g, resting] = [driver.core.group(id), restingReplica(driver, id)];
     const closed = g ? undefined : folder.peek(id);
+    const lostVoters = !g && !closed && isOnlyOn(node, nodes) ? this.#lostVotersOf(id) : undefined;
     if (resting) {
       const { voters, self } = resting;
       tally.addResting(one(id, nodes), voters, this.#standIn(nextLeader(voters, nodes), voters.includes(self)));
     } else if (closed?.corruption !== undefined) {
       // The log is an only copy, or the stream lacks the majority to rebuild it. No other node may report that.
       tally.addResting(one(id, nodes), driver.votersOf(closed, replicaId(node, disk, closed.generation)));
-    } else tally.add(one(id, nodes), g);
+    } else if (lostVoters) tally.addResting(one(id, nodes), lostVoters);
+    else tally.add(one(id, nodes), g);
+  }
+
+  /** The voters that a missing log will name once it is created, unless this disk is one of them. */
+  #lostVotersOf(id: number): readonly ReplicaId[] | undefined {
+    const { driver, streams } = this.#options;
+    const stream = streams.catalogue.stream(id);
+    // An outdated catalogue may not know that the stream has moved away.
+    if (stream === undefined || !driver.core.group(metaGroup)?.commitIsCurrent) return undefined;
+    const voters = firstVotersOf(stream.creation);
+    return voters.some(({ diskId }) => sameBytes(diskId, driver.options.folder.diskId))
+      ? undefined
+      : voters.map(nameOf);
   }
 
   #standIn(next: NodeId | undefined, isVoter: boolean): NodeId | undefined {

@@ -291,6 +291,58 @@ directed("the status is never clean while a stream's only copy is lost", { voter
   machine.disk.slowness = 1;
 });
 
+for (const [kind, fewStreamsMax] of [
+  ["few", 1_000],
+  ["many", 0],
+] as const) {
+  const options = { thresholds: { logsAtOnceMax: 1, fewStreamsMax } };
+  const name = `a new disk among ${kind} streams names its lost only copy before it has created the log`;
+  directed(name, { voters: 3, options }, async (stage) => {
+    const { app, operator, scene } = stage;
+    const { world } = scene;
+    // The node creates their logs first.
+    for (let at = 0; at < 20; at++) await app.client.services.streams.createStream({ name: `earlier/${at}` });
+    app.feed("s", { count: 1, replicationFactor: 1 });
+    await world.sleep(6_000);
+    const machine = await leaderOf(stage);
+    await machine.switchOff();
+    operator.wipe(machine);
+    machine.disk.slowness = 60;
+    machine.switchOn();
+    let checks = 0;
+    for (const endMs = world.nowMs + 10_000; world.nowMs < endMs; await world.sleep(50)) {
+      if (!machine.server?.node) continue;
+      const { cluster } = await scene.cluster.through(machine.url, ({ services }) => services.cluster.getServers({}));
+      if (cluster?.streamsUnknown !== false) continue;
+      const lost = cluster.leaderlessStreams.find(({ name }) => name === "s");
+      assert.deepEqual(lost?.replacedVoters, [machine.nodeId]);
+      checks += 1;
+    }
+    assert.ok(checks > 10, `the node knew its streams in ${checks} responses`);
+    machine.disk.slowness = 1;
+  });
+}
+
+directed(
+  "the status reports no new stream whose only node has yet to create the log",
+  {
+    voters: 3,
+    options: { thresholds: { logsAtOnceMax: 1 } },
+  },
+  async ({ app, operator, scene }) => {
+    const { cluster, world } = scene;
+    for (const { disk } of cluster.running) disk.slowness = 20;
+    const created = Array.from({ length: 21 }, (_, at) =>
+      app.client.services.streams.createStream({ name: `s${at}`, settings: { replicationFactor: 1 } }),
+    );
+    for (const endMs = world.nowMs + 3_000; world.nowMs < endMs; await world.sleep(50)) {
+      assert.deepEqual((await operator.commands.status())?.cluster.leaderlessStreams, []);
+    }
+    await Promise.all(created);
+    for (const { disk } of cluster.running) disk.slowness = 1;
+  },
+);
+
 directed("a node whose disk fails while it waits for a leader exits", { voters: 3 }, async ({ operator, scene }) => {
   const { cluster, world } = scene;
   const machine = cluster.machineOf("c");

@@ -162,12 +162,18 @@ export class Census {
     if (replica === undefined) {
       const log = driver.options.folder.peek(id);
       if (isSystemName(entry.name) || log?.corruption !== undefined) return undefined;
+      if (log === undefined && isOnlyOn(driver.options.node, nodes)) return undefined;
       return { nodes, voters: undefined, copy: log ? "placeholder" : "none" };
     }
     if (!replica.isDormant) return undefined;
     const { voters, self } = replica;
     return { nodes, voters, copy: voters.includes(self) ? "voter" : "follower" };
   }
+}
+
+/** Whether no other node has a copy of a stream, and so could report that it lacks a leader. */
+export function isOnlyOn(node: NodeId, placement: readonly NodeId[]): boolean {
+  return placement.length === 1 && placement[0] === node;
 }
 
 function othersIn(classes: Classes): number[] {

@@ -333,7 +333,7 @@ directed(
     const { cluster, world } = scene;
     for (const { disk } of cluster.running) disk.slowness = 20;
     const created = Array.from({ length: 21 }, (_, at) =>
-      app.client.services.streams.createStream({ name: `s${at}`, settings: { replicationFactor: 1 } }),
+      app.client.services.streams.createStream({ name: `s${at}`, settings: { replicationFactor: 1n } }),
     );
     for (const endMs = world.nowMs + 3_000; world.nowMs < endMs; await world.sleep(50)) {
       assert.deepEqual((await operator.commands.status())?.cluster.leaderlessStreams, []);
@@ -630,6 +630,24 @@ directed(
     assert.equal((await describe())?.highWatermark, highWatermark);
   },
 );
+
+directed("the only voter's advice leads past an observer whose host is gone", { observers: 1 }, async (stage) => {
+  const { app, operator, scene } = stage;
+  const [voter, observer] = [scene.cluster.machineOf("a"), scene.cluster.machineOf("b")];
+  app.feed("s", { count: 3, ...large });
+  await Promise.all(scene.loops);
+  await operator.cure();
+  await observer.switchOff();
+  operator.wipe(observer);
+  operator.gone.add(observer);
+  await corrupt(stage, voter, "_meta", 0);
+  await operator.commands.repair(voter);
+  voter.switchOn();
+  await scene.world.sleep(10_000);
+  assert.match(voter.advice, /--without b --accept-loss/);
+  await operator.cure();
+  assert.equal((await app.client.services.streams.getStream({ name: "s" })).stream?.highWatermark, 3n);
+});
 
 directed(
   "a lost majority is recovered from the folder of an observer, which the status and the plan name",

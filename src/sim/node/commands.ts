@@ -22,6 +22,7 @@ import { changingFolder } from "../../offline/check/open-folder.ts";
 import { repairOn } from "../../offline/repair.ts";
 import { lossPlanOf } from "../../offline/repair-losses.ts";
 import { isNeeded, type RepairPlan, type RepairRequest } from "../../offline/repair-plan.ts";
+import { giveUpObservers } from "../../offline/without-observers.ts";
 import {
   type RecoveredStream,
   type RecoverStreamsResponse,
@@ -181,6 +182,21 @@ export class Commands {
     });
     world.count(request.alone ? "a folder continued alone" : "a folder was repaired");
     return true;
+  }
+
+  /** `tailrace repair --without`. The earlier repair has announced the loss. */
+  async repairWithout(machine: Machine, without: readonly string[]): Promise<void> {
+    const { world } = this.#scene;
+    const print = async (lines: readonly string[]) => world.trace?.(`    ${lines.join(". ")}`);
+    const run = async (host: NodeHost) => {
+      await giveUpObservers(host, dataFolder, { without, acceptLoss: true }, print);
+    };
+    // If the disk fails, the node repeats its advice.
+    const outcome = await machine.command(run).catch((error: unknown) => {
+      if (error instanceof DiskError || error instanceof NoSpaceError) return error.message;
+      throw error;
+    });
+    world.tell(`$ repair --without ${without.join()} on ${machine.name}${outcome ? `: ${outcome}` : ""}`);
   }
 
   /** `tailrace restore` of the newest backup. */

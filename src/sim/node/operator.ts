@@ -198,6 +198,7 @@ export class Operator {
       }
       if (await this.#follow(machine.rejection.todo, machine, hasLeader)) return true;
     }
+    if (waitedMs > patienceMs && (await this.#giveUpGoneObservers())) return true;
     const [, toRestart] = advice(/^Node (\w+) is degraded.*If this persists, restart the node/) ?? [];
     if (toRestart && quietMs > 2 * patienceMs && this.#restarts < restartsMax) {
       this.#restarts += 1;
@@ -278,6 +279,22 @@ export class Operator {
       await commands.call("streams resume-retention", ({ streams }, options) =>
         streams.resumeRetention({ streams: ["*", "_*"] }, options),
       );
+    }
+    return false;
+  }
+
+  /** A repaired node waits for its observers, whose hosts may be gone. */
+  async #giveUpGoneObservers(): Promise<boolean> {
+    const { cluster } = this.#scene;
+    const isGone = (machine: Machine) => this.gone.has(machine) || !cluster.members.has(machine);
+    for (const machine of cluster.running.filter(({ server }) => !server?.node)) {
+      const awaited = / --without (\S+) /.exec(machine.advice)?.[1]?.split(",");
+      if (!awaited?.every((id) => isGone(cluster.machineOf(id)))) continue;
+      await machine.switchOff();
+      await this.commands.repairWithout(machine, awaited);
+      machine.advice = "";
+      machine.switchOn();
+      return true;
     }
     return false;
   }

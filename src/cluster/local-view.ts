@@ -254,7 +254,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
       ownLag: self && this.#ownLag(counted.others, self),
       ...counts,
       streamsUnknown,
-      leaderless: { count, first: await this.#leaderless(lowest(first, namesMax), askable(members), disks) },
+      leaderless: { count, first: await this.#leaderless(toName(first, namesMax), askable(members), disks) },
       underReplicated: { count: lacking.length + idle.count, first: [...lacking, ...idle.first].slice(0, namesMax) },
     };
   }
@@ -502,6 +502,12 @@ function one(id: number, nodes: readonly NodeId[]): Alike {
 
 function lowest<T extends { readonly id: number }>(streams: readonly T[], count: number): T[] {
   return count === 0 ? [] : streams.toSorted((a, b) => a.id - b.id).slice(0, count);
+}
+
+/** Only copies come first. No other node reports them, and a new disk has many other streams that it has yet to fetch. */
+function toName(streams: readonly LeaderlessGroup[], count: number): LeaderlessGroup[] {
+  const rankOf = ({ id, replicas }: LeaderlessGroup) => (id === metaGroup ? 0 : replicas.length === 1 ? 1 : 2);
+  return count === 0 ? [] : streams.toSorted((a, b) => rankOf(a) - rankOf(b) || a.id - b.id).slice(0, count);
 }
 
 /** Counts the streams that each node leads and holds, and those without a leader. */

@@ -312,7 +312,10 @@ for (const [kind, fewStreamsMax] of [
     let checks = 0;
     for (const endMs = world.nowMs + 10_000; world.nowMs < endMs; await world.sleep(50)) {
       if (!machine.server?.node) continue;
-      const { cluster } = await scene.cluster.through(machine.url, ({ services }) => services.cluster.getServers({}));
+      // The streams that the node has yet to fetch must not take its place in the list.
+      const { cluster } = await scene.cluster.through(machine.url, ({ services }) =>
+        services.cluster.getServers({ namesMax: 1 }),
+      );
       if (cluster?.streamsUnknown !== false) continue;
       const lost = cluster.leaderlessStreams.find(({ name }) => name === "s");
       assert.deepEqual(lost?.replacedVoters, [machine.nodeId]);

@@ -273,17 +273,23 @@ directed(
   },
 );
 
-directed("the status is never clean while a stream's only copy is lost", { voters: 3 }, async (stage) => {
+/** Creates "s" with one copy, and starts its node on a new disk. The disk is slow, so the node serves before it has the log. */
+async function loseOnlyCopy(stage: Stage): Promise<Machine> {
   const { app, operator, scene } = stage;
-  const { world } = scene;
   app.feed("s", { count: 1, replicationFactor: 1 });
-  await world.sleep(6_000);
+  await scene.world.sleep(6_000);
   const machine = await leaderOf(stage);
   await machine.switchOff();
   operator.wipe(machine);
-  // The node then serves for a while before it has created the empty log.
   machine.disk.slowness = 60;
   machine.switchOn();
+  return machine;
+}
+
+directed("the status is never clean while a stream's only copy is lost", { voters: 3 }, async (stage) => {
+  const { operator, scene } = stage;
+  const { world } = scene;
+  const machine = await loseOnlyCopy(stage);
   for (const endMs = world.nowMs + 5_000; world.nowMs < endMs; await world.sleep(20)) {
     const overview = await operator.commands.status();
     if (overview) assert.notDeepEqual(findingsOf(overview, Date.now()), []);
@@ -298,17 +304,11 @@ for (const [kind, fewStreamsMax] of [
   const options = { thresholds: { logsAtOnceMax: 1, fewStreamsMax } };
   const name = `a new disk among ${kind} streams names its lost only copy before it has created the log`;
   directed(name, { voters: 3, options }, async (stage) => {
-    const { app, operator, scene } = stage;
+    const { app, scene } = stage;
     const { world } = scene;
     // The node creates their logs first.
     for (let at = 0; at < 20; at++) await app.client.services.streams.createStream({ name: `earlier/${at}` });
-    app.feed("s", { count: 1, replicationFactor: 1 });
-    await world.sleep(6_000);
-    const machine = await leaderOf(stage);
-    await machine.switchOff();
-    operator.wipe(machine);
-    machine.disk.slowness = 60;
-    machine.switchOn();
+    const machine = await loseOnlyCopy(stage);
     let checks = 0;
     for (const endMs = world.nowMs + 10_000; world.nowMs < endMs; await world.sleep(50)) {
       if (!machine.server?.node) continue;
